@@ -9,7 +9,8 @@
  * There may be many thousands of lanes, so those in the phases "Ready" and "Resting" are kept sorted (see
  * `LaneState.ts` for the phases). A lane enters another phase in two ways:
  *
- * - Something changes it. That goes through `update`, because a lane must not change while it is sorted.
+ * - Something changes on which its phase or its position depends. That goes through `update`, which takes the
+ *   lane out of its sorted set meanwhile.
  * - Its rest ends. The set has no timer, so each method whose answer depends on that calls `endRests` first.
  *
  * All times are in the log's time.
@@ -33,8 +34,12 @@ interface LaneLength {
   readonly waitingCount: number
 }
 
-/** How many lanes are searched for the job that has waited longest. */
-const sampleSize = 100
+/** A name has a _backlog_ for as long as at least one of its lanes is "Ready", and so waits for a slot. */
+interface Backlog {
+  readonly sinceMillis: number
+  /** The job that each of some ready lanes would start next. */
+  readonly nextJobs: ReadonlyArray<DueJob>
+}
 
 const byFewestRunning = (a: LaneState, b: LaneState): number =>
   a.runningCount - b.runningCount || a.ticket - b.ticket
@@ -60,7 +65,7 @@ export class LaneSet {
   }
   private nextArrival = 0
   private nextTicket = 0
-  /** Since when `ready` has had a lane without a break; `undefined` while it is empty. */
+  /** When the `Backlog` began; `undefined` while there is none. */
   private backlogSinceMillis: number | undefined
   /** When the set became full; `undefined` while it has room. Only this class changes it. */
   fullSinceMillis: number | undefined
@@ -116,7 +121,10 @@ export class LaneSet {
     this.remove(id)
   }
 
-  /** Whether the handler of a started job may be called now. If so, the call counts towards the rate. */
+  /**
+   * Whether the handler of a started job may be called now. If so, the call counts towards the rate. That
+   * needs no `update`, because it only moves the rate's clock for calls, and a rest follows that for starts.
+   */
   tryCall(job: DueJob): boolean {
     return !this.isBlocked(job) && job.lane.rate.tryCall(this.options.logMillis(), job.gapMillis)
   }
@@ -198,19 +206,12 @@ export class LaneSet {
     return { throttled: Resting + AtLimit, paused: Paused }
   }
 
-  /**
-   * The oldest of the jobs that lack only a free slot, and since when it has lacked one.
-   *
-   * That counts from the start of the name's backlog, and not from when the job's own lane became ready. A
-   * lane with a rate rests after each start, so it would never seem to have waited long, however many jobs it
-   * has.
-   */
-  findOldestWithoutSlot(): { readonly id: string; readonly sinceMillis: number } | undefined {
+  /** The backlog, if there is one, with the next jobs of the `limit` lanes that are first in line. */
+  sampleBacklog(limit: number): Backlog | undefined {
     this.endRests()
     if (this.backlogSinceMillis === undefined) return undefined
-    const nextJobs = this.ready.take(sampleSize).flatMap((lane) => lane.waiting.first() ?? [])
-    const oldest = nextJobs.reduce((a, b) => (b.dueMillis < a.dueMillis ? b : a))
-    return { id: oldest.id, sinceMillis: Math.max(oldest.dueMillis, this.backlogSinceMillis) }
+    const nextJobs = this.ready.take(limit).flatMap((lane) => lane.waiting.first() ?? [])
+    return { sinceMillis: this.backlogSinceMillis, nextJobs }
   }
 
   // --- phases -----------------------------------------------------------------------------------------

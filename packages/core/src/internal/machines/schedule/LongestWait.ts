@@ -2,8 +2,8 @@
  * Finds the item that has been overdue longest, for the node's status and the alert `ScheduleOverdue`.
  *
  * A job is never overdue because of its own lane (see `Lane.ts`). A tenant's jobs may be due for hours
- * because of its limit or rate, and no operator can help that. So a job with a lane counts only while it
- * waits for something that all lanes share.
+ * because of its limit or rate, or behind its jobs of a higher priority, and no operator can help that. So a
+ * job with a lane counts only while it waits for something that all lanes share.
  */
 import type { Item } from "./Item.ts"
 import type { LeaderState } from "./LanedJob.ts"
@@ -41,12 +41,18 @@ const findFirstWithoutLanes = (table: ScheduleTable): Wait | undefined => {
   return item && { item, sinceMillis: item.dueMillis }
 }
 
-/** A job that its lane would let start, but all of its name's `concurrency` is in use. */
+/**
+ * The oldest job that its lane would start next, but all of its name's `concurrency` is in use.
+ *
+ * The wait counts from the start of the whole name's backlog. A clock for each lane would not do: a lane with
+ * a rate rests after each start, which would reset its clock.
+ */
 const findWaitForSlot = (table: ScheduleTable, { laneSet }: LeaderState): Wait | undefined => {
-  const oldest = laneSet.findOldestWithoutSlot()
-  if (oldest === undefined) return undefined
-  const item = table.get(oldest.id)
-  return item && { item, sinceMillis: oldest.sinceMillis }
+  const backlog = laneSet.sampleBacklog(sampleSize)
+  if (backlog === undefined) return undefined
+  const [oldest] = backlog.nextJobs.toSorted((a, b) => a.dueMillis - b.dueMillis)
+  const item = oldest && table.get(oldest.id)
+  return item && { item, sinceMillis: Math.max(item.dueMillis, backlog.sinceMillis) }
 }
 
 /**
