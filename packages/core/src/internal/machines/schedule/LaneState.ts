@@ -23,7 +23,7 @@ export interface DueJob {
 }
 
 export type Phase =
-  /** An operator has paused the lane. */
+  /** Jobs are waiting, but an operator has paused the lane. */
   | "Paused"
   /** The lane waits for a time, because of its rate or a hold. */
   | "Resting"
@@ -84,10 +84,12 @@ export class LaneState {
   }
 
   computePhase(nowMillis: number): Phase {
-    if (this.isPaused) return "Paused"
-    if (nowMillis < this.restEndMillis) return "Resting"
+    const isResting = nowMillis < this.restEndMillis
     const next = this.waiting.first()
-    if (next === undefined) return "Empty"
+    // A lane without waiting jobs rests even if it is paused, so that it can be dropped when the rest ends.
+    if (next === undefined) return isResting ? "Resting" : "Empty"
+    if (this.isPaused) return "Paused"
+    if (isResting) return "Resting"
     return this.runningCount < next.limit ? "Ready" : "AtLimit"
   }
 }
