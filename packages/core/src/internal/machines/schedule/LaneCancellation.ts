@@ -19,9 +19,6 @@ interface Options<E> {
 /** How many entries are proposed at a time, which leaves the leader capacity for its clients. */
 const concurrency = 128
 
-/** If the cancellation takes longer than this, the lane starts jobs again. */
-const maxHoldMillis = 60_000
-
 /**
  * Returns how many jobs it has cancelled. A job may finish before its entry is applied, and then doesn't
  * count. Further jobs are cancelled in its place, because callers take a count below the limit to mean that
@@ -31,7 +28,7 @@ export const cancelJobs = Effect.fnUntraced(function* <E>(
   table: ScheduleTable,
   { cancel, lane, limit, name }: Options<E>
 ) {
-  yield* holdLane(table, name, lane)
+  yield* stopLane(table, name, lane)
   const isTarget = (item: Item) => item.isCancellable && LaneReport.keyOf(table, item) === lane
   let cancelledCount = 0
   while (cancelledCount < limit) {
@@ -48,13 +45,11 @@ export const cancelJobs = Effect.fnUntraced(function* <E>(
 /**
  * Keeps the lane from starting jobs until the Scope closes. Cancelling a running job frees its slot, so the
  * lane would otherwise start its next job, which the operator wants to cancel too.
- *
- * A lane has only one hold, so this also ends one that a `RetryAfter` has begun.
  */
-const holdLane = (table: ScheduleTable, name: string, lane: string) => {
+const stopLane = (table: ScheduleTable, name: string, lane: string) => {
   const laneSet = table.laned.get(name)?.leaderState?.laneSet
   return Effect.acquireRelease(
-    Effect.sync(() => laneSet?.hold(lane, maxHoldMillis)),
-    () => Effect.sync(() => laneSet?.endHold(lane))
+    Effect.sync(() => laneSet?.beginCancellation(lane)),
+    () => Effect.sync(() => laneSet?.endCancellation(lane))
   )
 }

@@ -49,7 +49,7 @@ const byRestEnd = (a: LaneState, b: LaneState): number =>
 
 export class LaneSet {
   private readonly options: Options
-  /** The lanes that have waiting or running jobs, or that rest. */
+  /** The lanes that have waiting or running jobs, rest, or are being cancelled. */
   private readonly lanes = new Map<LaneKey, LaneState>()
   private readonly ready = new SortedSet<LaneState>(byFewestRunning)
   private readonly resting = new SortedSet<LaneState>(byRestEnd)
@@ -58,6 +58,7 @@ export class LaneSet {
   /** The number of waiting jobs, by the phase of their lanes. */
   private readonly jobCounts: Record<Phase, number> = {
     Paused: 0,
+    Cancelling: 0,
     Resting: 0,
     Empty: 0,
     AtLimit: 0,
@@ -129,9 +130,11 @@ export class LaneSet {
     return !this.isBlocked(job) && job.lane.rate.tryCall(this.options.logMillis(), job.gapMillis)
   }
 
-  /** Whether the job's lane is paused or on hold, which stops even a job that already has its slot. */
+  /**
+   * Whether the job's lane is paused, being cancelled or on hold. That stops even a job that has its slot.
+   */
   isBlocked({ lane }: DueJob): boolean {
-    return lane.isPaused || this.isHeld(lane.key)
+    return lane.isPaused || lane.isCancelling || this.isHeld(lane.key)
   }
 
   end({ id, lane }: DueJob): void {
@@ -139,7 +142,7 @@ export class LaneSet {
     this.update(lane, () => lane.countEnd())
   }
 
-  // --- holds and pauses -------------------------------------------------------------------------------
+  // --- holds, cancellations and pauses ----------------------------------------------------------------
 
   /** Puts the lane on hold, so that it starts no job for so long. This never shortens an earlier hold. */
   hold(key: string, millis: number): void {
@@ -159,6 +162,21 @@ export class LaneSet {
     if (lane === undefined) return
     this.update(lane, () => {
       lane.heldUntilMillis = -Infinity
+    })
+  }
+
+  /** Keeps the lane from starting jobs until each such call has had its `endCancellation`. */
+  beginCancellation(key: string): void {
+    const lane = this.findOrCreateLane(key)
+    this.update(lane, () => {
+      lane.cancellationCount += 1
+    })
+  }
+
+  endCancellation(key: string): void {
+    const lane = this.findOrCreateLane(key)
+    this.update(lane, () => {
+      lane.cancellationCount -= 1
     })
   }
 
@@ -184,11 +202,11 @@ export class LaneSet {
     return this.waitingById.has(id) || this.runningIds.has(id)
   }
 
-  /** A waiting job is _throttled_ while its lane rests or is at its limit. */
+  /** A waiting job is _throttled_ while its lane rests, is at its limit, or is being cancelled. */
   isThrottled(id: string): boolean {
     this.endRests()
     const phase = this.waitingById.get(id)?.lane.phase
-    return phase === "Resting" || phase === "AtLimit"
+    return phase === "Resting" || phase === "AtLimit" || phase === "Cancelling"
   }
 
   /** The number of waiting jobs in each of the `limit` oldest lanes, and whether there are further lanes. */
@@ -202,8 +220,8 @@ export class LaneSet {
 
   countWaiting(): { readonly throttled: number; readonly paused: number } {
     this.endRests()
-    const { AtLimit, Paused, Resting } = this.jobCounts
-    return { throttled: Resting + AtLimit, paused: Paused }
+    const { AtLimit, Cancelling, Paused, Resting } = this.jobCounts
+    return { throttled: Resting + AtLimit + Cancelling, paused: Paused }
   }
 
   /** The backlog, if there is one, with the next jobs of the `limit` lanes that are first in line. */
@@ -261,11 +279,10 @@ export class LaneSet {
     else this.backlogSinceMillis ??= changeMillis
   }
 
-  /**
-   * A lane without jobs is kept until its rest is over, or its next job would escape the rate or the hold.
-   */
+  /** A lane without jobs is kept while it rests or is being cancelled, or its next job would escape that. */
   private dropIfUnused(lane: LaneState, nowMillis: number): void {
-    if (!lane.hasJobs && lane.restEndMillis <= nowMillis) this.lanes.delete(lane.key)
+    const isInUse = lane.hasJobs || lane.isCancelling || nowMillis < lane.restEndMillis
+    if (!isInUse) this.lanes.delete(lane.key)
   }
 
   private findOrCreateLane(key: LaneKey): LaneState {

@@ -25,6 +25,8 @@ export interface DueJob {
 export type Phase =
   /** Jobs are waiting, but an operator has paused the lane. */
   | "Paused"
+  /** Jobs are waiting, but an operator is cancelling them. */
+  | "Cancelling"
   /** The lane waits for a time, because of its rate or a hold. */
   | "Resting"
   /** No job is waiting. */
@@ -45,9 +47,11 @@ export class LaneState {
   runningCount = 0
   /** Of two lanes that run equally many jobs, the one with the lower ticket goes first. */
   ticket: number
-  /** The end of the lane's _hold_, a time in which none of its jobs may start, as after a `RetryAfter`. */
+  /** The end of the lane's _hold_, a time in which none of its jobs may start, after a `RetryAfter`. */
   heldUntilMillis = -Infinity
   isPaused: boolean
+  /** How many cancellations of the lane's jobs are in progress (see `LaneCancellation.ts`). */
+  cancellationCount = 0
   /** The result of `computePhase` at the lane's last change. */
   phase: Phase = "Empty"
 
@@ -59,6 +63,10 @@ export class LaneState {
 
   get hasJobs(): boolean {
     return this.waiting.size > 0 || this.runningCount > 0
+  }
+
+  get isCancelling(): boolean {
+    return this.cancellationCount > 0
   }
 
   get restEndMillis(): number {
@@ -89,6 +97,7 @@ export class LaneState {
     // A lane without waiting jobs rests even if it is paused, so that it can be dropped when the rest ends.
     if (next === undefined) return isResting ? "Resting" : "Empty"
     if (this.isPaused) return "Paused"
+    if (this.isCancelling) return "Cancelling"
     if (isResting) return "Resting"
     return this.runningCount < next.limit ? "Ready" : "AtLimit"
   }
