@@ -20,20 +20,25 @@ interface Options<E> {
 const concurrency = 128
 
 /**
- * Returns how many jobs it has cancelled. A job may finish before its entry is applied, and then doesn't
- * count. Further jobs are cancelled in its place, because callers take a count below the limit to mean that
- * none is left.
+ * Cancels the lane's cancellable jobs, whether they are waiting, running or failed, and returns their number.
+ *
+ * A job may finish before its entry is applied, and then doesn't count. Further jobs are cancelled in its
+ * place, because callers take a count below the limit to mean that none is left.
  */
 export const cancelJobs = Effect.fnUntraced(function* <E>(
   table: ScheduleTable,
   { cancel, lane, limit, name }: Options<E>
 ) {
   yield* stopLane(table, name, lane)
-  const isTarget = (item: Item) => item.isCancellable && LaneReport.keyOf(table, item) === lane
+  /** No job is tried twice, so the loop runs out of jobs even if `cancel` removes none. */
+  const triedIds = new Set<string>()
+  const isTarget = (item: Item) =>
+    item.isCancellable && !triedIds.has(item.id) && LaneReport.keyOf(table, item) === lane
   let cancelledCount = 0
   while (cancelledCount < limit) {
     const wantedCount = limit - cancelledCount
     const jobs = yield* LaneReport.search(table, { name }, wantedCount, isTarget)
+    for (const { id } of jobs) triedIds.add(id)
     const outcomes = yield* Effect.forEach(jobs, cancel, { concurrency })
     cancelledCount += outcomes.filter((wasCancelled) => wasCancelled).length
     const hasFoundAll = jobs.length < wantedCount
