@@ -47,7 +47,7 @@ export class LaneCheck {
   private readonly lastRetryAfter = new Map<string, { readonly start: Start; readonly atMillis: number }>()
   /** When each job last asked to wait, by `toJobInTerm`. */
   private readonly lastWaitMillis = new Map<string, number>()
-  /** The job's name and the tenant of the lane that the operator is resuming or cancelling. */
+  /** The job's name and the tenant of the lane that the operator is resuming. */
   private releasing: string | undefined
   /** The confirmed pauses that the operator has not yet begun to resume, by the job's name and the tenant. */
   private readonly pauses = new Map<string, Pick<Start, "atMillis" | "term">>()
@@ -84,7 +84,7 @@ export class LaneCheck {
     this.pauses.delete(`${name} ${tenant}`)
   }
 
-  /** Runs a call that resumes or cancels a lane. Both end the wait after a `RetryAfter`. */
+  /** Runs a call that resumes a lane, which ends its wait after a `RetryAfter`. */
   whileReleasing<A, E>(name: JobName, tenant: Tenant, call: Effect.Effect<A, E>): Effect.Effect<A, E> {
     const begin = Effect.sync(() => {
       this.releasing = `${name} ${tenant}`

@@ -132,12 +132,9 @@ const operate = Effect.fnUntraced(function* (
   yield* Effect.sleep(rng.within([100, 1_500]))
   if (rng.happens(0.5))
     yield* tryAtLeader((node) =>
-      Effect.map(
-        seen.lanes.whileReleasing(name, "leaving", node.cancelLane({ name, lane: "leaving" })),
-        (count) => {
-          seen.counts.cancelledWithLane += count
-        }
-      )
+      Effect.map(node.cancelLane({ name, lane: "leaving" }), (count) => {
+        seen.counts.cancelledWithLane += count
+      })
     )
   seen.lanes.onResuming(name, lane)
   yield* tryAtLeader((node) =>
