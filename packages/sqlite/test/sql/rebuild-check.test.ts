@@ -28,6 +28,8 @@ const copy = (to: string, from: string) => `INSERT INTO ${to} (id, guest) SELECT
 const replace = "DROP TABLE orders; ALTER TABLE `__new_orders` RENAME TO `orders`;"
 const rebuild = (from = "orders") => create("__new_orders") + copy("__new_orders", from) + replace
 const renameFirst = `ALTER TABLE orders RENAME TO old; ${create("orders")} ${copy("orders", "old")} DROP TABLE old;`
+const swap = `${create("new_orders")} ${copy("new_orders", "orders")}
+  ALTER TABLE orders RENAME TO old_orders; ALTER TABLE new_orders RENAME TO orders; DROP TABLE old_orders;`
 
 const schema = `CREATE TABLE guests (n INTEGER PRIMARY KEY, host INT REFERENCES guests (n), name TEXT);
   INSERT INTO guests VALUES (1, NULL, 'ann'), (2, 1, 'bob'); ${create("orders")}`
@@ -82,36 +84,41 @@ describe("the prediction", () => {
       }
     )
 
-  it.each([rebuild(), renameFirst])(
-    "the statements that the refusal suggests keep the counter (%#)",
-    (script) => {
+  /** The statements that the refusal of `script` suggests, with the names filled in. */
+  const suggestedFor = (script: string, newTable: string, oldTable: string) => {
+    const { error } = findIdReuse(withDeleted(3).db, [{ sql: script }], "Current")!
+    const [statements] = /CREATE TRIGGER.*DROP TRIGGER \w+;/s.exec(error)!
+    return statements.replaceAll("<new>", newTable).replaceAll("<old>", oldTable)
+  }
+  const idsOf = (database: ReturnType<typeof inMemory>) =>
+    database.executeArrays("SELECT id FROM orders ORDER BY id").rows.flat()
+
+  it.each([
+    ["renames the new table last", rebuild(), "__new_orders", "orders"],
+    ["renames the old table first", renameFirst, "orders", "old"],
+    ["swaps the two tables", swap, "new_orders", "orders"],
+    ["has no constraints", swap.replace("NOT NULL", ""), "new_orders", "ORDERS"]
+  ])(
+    "the suggested statements keep the rows and the counter if a rebuild %s",
+    (_, script, newTable, oldTable) => {
       const database = withDeleted(3)
-      const { error } = findIdReuse(database.db, [{ sql: script }], "Current")!
-      const [statements] = /INSERT OR IGNORE.*DELETE FROM \S+;/.exec(error)!
-      const corrected = script.replace("STRICT;", `STRICT; ${statements}`)
+      const corrected = script.replace("STRICT;", `STRICT; ${suggestedFor(script, newTable, oldTable)}`)
       assert.isUndefined(findIdReuse(database.db, [{ sql: corrected }], "Any"))
       database.migrate([corrected, "INSERT INTO orders (guest) VALUES (1)"])
-      assert.deepEqual(database.executeArrays("SELECT id FROM orders ORDER BY id").rows, [[1], [2], [4]])
+      assert.deepEqual(idsOf(database), [1, 2, 4])
     }
   )
 
-  it.each([
-    ['"order items"', '"new order items"'],
-    ["[order items]", "`new order items`"],
-    ['main."order ""items"""', "'new order''s items'"]
-  ])("the suggested statements also work if %s is rebuilt as %s", (table, newTable) => {
-    const columns = '("item id" INTEGER PRIMARY KEY AUTOINCREMENT)'
-    const database = inMemory([
-      `CREATE TABLE ${table} ${columns}; INSERT INTO ${table} VALUES (3); DELETE FROM ${table}`
-    ])
-    const rebuildWith = (statements: string) =>
-      `CREATE TABLE ${newTable} ${columns}; ${statements} DROP TABLE ${table};
-       ALTER TABLE main.${newTable} RENAME TO ${table.replace("main.", "")}`
-    const { error } = findIdReuse(database.db, [{ sql: rebuildWith("") }], "Current")!
-    const [statements] = /INSERT OR IGNORE.*DELETE FROM [^;]+;/.exec(error)!
-    database.migrate([rebuildWith(statements), `INSERT INTO ${table} DEFAULT VALUES`])
-    assert.deepEqual(database.executeArrays(`SELECT * FROM ${table}`).rows, [[4]])
-  })
+  it.each(["orders", "guests"])(
+    "the suggested statements leave %s alone if it is named by mistake",
+    (table) => {
+      const database = withDeleted(1)
+      const addOrder = "INSERT INTO orders (guest) VALUES (1);"
+      database.migrate([addOrder + suggestedFor(swap, table, "orders")])
+      assert.deepEqual(idsOf(database), [2, 3, 4])
+      assert.deepEqual(database.executeArrays("SELECT n FROM guests ORDER BY n").rows, [[1], [2]])
+    }
+  )
 
   it.each([
     ["drops the table", "DROP TABLE orders"],
@@ -220,7 +227,7 @@ describe("a cluster in production", () => {
         const n1 = yield* prepare(2)
         const refused = yield* start("n3", [rebuild()])
         const { message } = yield* drive(Effect.flip(refused.node.failure))
-        assert.match(message, /migration 2 .*AUTOINCREMENT counter.*runAsIs: true/)
+        assert.match(message, /migration 2 .*AUTOINCREMENT counter.*runAsIs: true/s)
         const { machines } = yield* n1.node.status
         assert.deepInclude(machines[0]!.migrations, { applied: 1, failed: [] })
 

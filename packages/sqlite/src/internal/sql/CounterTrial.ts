@@ -7,7 +7,6 @@
  */
 import type { Migration } from "@effect-raft/core/unstable"
 import type { DatabaseSync } from "node:sqlite"
-import * as Catalog from "./Catalog.ts"
 import * as Counters from "./Counters.ts"
 import { type Database, ScriptFailed } from "./Database.ts"
 
@@ -23,8 +22,6 @@ export interface Loss {
   readonly peak: bigint
   /** The index, among the pending migrations, of the one that has lowered the counter. */
   readonly at: number
-  /** The quoted name of the column that has the table's ids after the migrations. */
-  readonly key: string
 }
 
 /** Element `i` has the counters before migration `i`, and the last element has those after all migrations. */
@@ -43,7 +40,7 @@ export const run = (
     timeline.push(Counters.read(model.db))
   }
   // A `runAsIs` migration can still be blamed if it has dropped the table, which leaves no counter to raise.
-  return findLosses(model.db, timeline).filter(({ at }) => pending[at]!.runAsIs !== true)
+  return findLosses(timeline).filter(({ at }) => pending[at]!.runAsIs !== true)
 }
 
 /** Returns whether the script has succeeded. */
@@ -69,14 +66,14 @@ const raiseCounters = (db: DatabaseSync, minimums: Counters.Counters): void => {
  * Looks only at the counters that exist at the end. A table that is gone, or no longer has AUTOINCREMENT, was
  * not meant to keep its counter.
  */
-const findLosses = (db: DatabaseSync, timeline: Timeline): ReadonlyArray<Loss> => {
+const findLosses = (timeline: Timeline): ReadonlyArray<Loss> => {
   const losses: Array<Loss> = []
   for (const [table, finalValue] of timeline.at(-1)!) {
     const values = timeline.map((counters) => counters.get(table) ?? 0n)
     const peak = values.reduce((highest, value) => (value > highest ? value : highest))
     if (finalValue === peak) continue
     // The culprit is the last migration before which the counter was at its peak.
-    losses.push({ table, peak, at: values.lastIndexOf(peak), key: Catalog.keyColumnsOf(db, table)[0]! })
+    losses.push({ table, peak, at: values.lastIndexOf(peak) })
   }
   return losses.sort((a, b) => a.at - b.at)
 }

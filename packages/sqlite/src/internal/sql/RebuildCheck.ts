@@ -53,7 +53,7 @@ export const findIdReuse = (
   const possible = findPossibleLosses(db, counters, pending)
   if (possible.length === 0) return undefined
   const [loss] = rows === "Any" ? possible : selectRealLosses(db, counters, pending, possible)
-  return loss && { at: loss.at, error: describeLoss(loss, pending) }
+  return loss && { at: loss.at, error: describeLoss(loss.table) }
 }
 
 /** Step 1. */

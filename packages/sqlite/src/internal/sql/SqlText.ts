@@ -85,22 +85,6 @@ const unquote = (value: string): string => {
   return value.slice(1, -1).replaceAll(closingQuote.repeat(2), closingQuote)
 }
 
-/** In a masked text, a name is a run of `#` if it was quoted, and otherwise a word. */
-const maskedName = /(#+|[\w$\u0080-\uffff]+)/
-const renamings = inSequence(
-  [/\bALTER\s+TABLE\b\s*/, /(?:(?:main|#+)\s*\.\s*)?/, maskedName, /\s*\bRENAME\s+TO\b\s*/, maskedName],
-  "dgi"
-)
-
-/** The two names in each `ALTER TABLE from RENAME TO to` of a script, without their quotes. */
-export const findRenamings = (
-  script: string
-): ReadonlyArray<{ readonly from: string; readonly to: string }> =>
-  Array.from(mask(script).matchAll(renamings), ({ indices }) => ({
-    from: unquote(script.slice(...indices![1]!)),
-    to: unquote(script.slice(...indices![2]!))
-  }))
-
 /** The number of values that a statement takes, or `undefined` if a placeholder has a name. */
 export const placeholdersIn = (masked: string): number | undefined => {
   // A named placeholder begins with `:`, `@` or `$`. But a `$` may also be inside an ordinary name.
