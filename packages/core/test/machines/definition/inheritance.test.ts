@@ -286,3 +286,34 @@ describe("features, crons and options", () => {
     assert.doesNotThrow(() => afterClub({ previous: version1, ...Billing }))
   })
 })
+
+describe("a version that lists only a part of a feature", () => {
+  const state = Schema.Struct({ count: Schema.Int })
+  const byHand = { allow: () => true, apply: (current: typeof state.Type) => ({ state: current }) }
+  const Counting = StateMachine.implement(
+    { commands: { Add: {}, Reset: {} } },
+    { Add: byHand, Reset: byHand },
+    { state }
+  )
+  const Merged = Contract.merge(Counting, { commands: { Tidy: byHand } })
+
+  /** Defines two versions, of which the second lists only `Add`. Returns the names of its commands. */
+  const listOnlyAdd = (first: object, { commands: { Add } }: { commands: { Add: object } }) => {
+    const define = (parts: object) => StateMachine.Service<never>()("Counter", parts as never)
+    const previous = define({ state, initial: { count: 0 }, ...first })
+    return Object.keys(define({ previous, commands: { Add } }).internals.machine.unchecked.commands)
+  }
+
+  it("inherits a hand-written command of a merged feature", () => {
+    assert.sameMembers(listOnlyAdd(Merged, Merged), ["Add", "Reset", "Tidy"])
+  })
+
+  it("inherits a command with which the previous version has replaced that of the feature", () => {
+    const first = { commands: { ...Counting.commands, Reset: byHand } }
+    assert.sameMembers(listOnlyAdd(first, Counting), ["Add", "Reset"])
+  })
+
+  it("is refused if it would keep a hand-written command that is older than the feature", () => {
+    assert.throws(() => listOnlyAdd({ commands: { Reset: byHand } }, Counting), "declares commands.Reset")
+  })
+})

@@ -7,9 +7,10 @@
  * origin (see `Manifest.ts`).
  */
 import * as Equal from "effect/Equal"
-import type { Contract } from "../../../Contract.ts"
 import * as Manifest from "../model/Manifest.ts"
 import type { AnyDefinition, WrittenDefinition } from "./Machine.ts"
+
+type Cron = NonNullable<WrittenDefinition["crons"]>[string]
 
 /** The version that is being checked, and those before it. */
 interface Versions {
@@ -45,7 +46,8 @@ const listEarlierVersions = ({ previous }: WrittenDefinition): ReadonlyArray<Ear
   return earlier
 }
 
-const memberKinds = ["commands", "queries", "jobs", "crons"] as const
+const methodKinds = ["commands", "queries", "jobs"] as const
+const memberKinds = [...methodKinds, "crons"] as const
 
 const listOnlyNewFeatures = "A version inherits the features of the previous one, so list only the new ones"
 
@@ -94,50 +96,72 @@ const checkNothingRevived = (name: string, { earlier, own }: Versions): void => 
  * Throws if a version has taken anything from a feature, but lacks another of its members. What an earlier
  * version has is not lost: this one inherits it, unless a version has replaced or dropped it on purpose.
  */
-const checkNothingLost = (name: string, versions: Versions): void => {
-  for (const manifest of Manifest.findAll(versions.own).values())
-    for (const kind of memberKinds)
-      for (const tag of Object.keys(manifest[kind])) {
-        const isKept =
-          kind === "crons" ? hasCron(versions, manifest, tag) : hasMethod(versions, manifest, kind, tag)
-        if (!isKept)
-          throw new Error(
-            `${name}: a feature declares ${kind}.${tag}, but the definition has lost it. ` +
-              "Spread one whole feature, or combine several with Contract.merge. If you don't want it, delete it from the feature"
-          )
-      }
+const checkNothingLost = (name: string, { earlier, own }: Versions): void => {
+  const definitions = [own, ...earlier.map(({ definition }) => definition)]
+  const lostError = (member: string): Error =>
+    new Error(
+      `${name}: a feature declares ${member}, but the definition has lost it. ` +
+        "Spread one whole feature, or combine several with Contract.merge. If you don't want it, delete it from the feature"
+    )
+  for (const manifest of Manifest.findAll(own).values()) {
+    for (const method of listMethods(manifest))
+      if (
+        !definitions.some((definition) => hasMethod(definition, method) || replacesByHand(definition, method))
+      )
+        throw lostError(`${method.kind}.${method.tag}`)
+    for (const [label, cron] of Object.entries(manifest.crons))
+      if (!definitions.some((definition) => hasCron(definition, label, cron)))
+        throw lostError(`crons.${label}`)
+  }
 }
 
-/** Whether the manifest's method is in any version, or is replaced on purpose by a hand-written one. */
-const hasMethod = (
-  versions: Versions,
-  manifest: Manifest.Manifest,
-  kind: keyof Contract,
-  tag: string
-): boolean => {
-  const ownMethod = versions.own[kind]?.[tag]
-  const hasHandWritten = ownMethod !== undefined && Manifest.originOf(ownMethod) === undefined
-  if (hasHandWritten) return true
-
-  const origin = manifest.madeBy === "implement" ? manifest : Manifest.originOf(manifest[kind][tag])
-  // `Contract.merge` also accepts hand-written methods. If this version had kept one, it was found above.
-  const wasHandWritten = origin === undefined
-  if (wasHandWritten) return false
-  return listDefinitions(versions).some((definition) => Manifest.originOf(definition[kind]?.[tag]) === origin)
+/** A method as a feature declares it. */
+interface DeclaredMethod {
+  readonly kind: (typeof methodKinds)[number]
+  readonly tag: string
+  readonly declaredBy: Manifest.Manifest
+  /** Differs from `declaredBy` in a merged feature, which may also have methods without an origin. */
+  readonly origin: Manifest.Manifest | undefined
 }
 
-/** Whether the manifest's cron is in any version. A cron is only data, so an equal one counts too. */
-const hasCron = (versions: Versions, manifest: Manifest.Manifest, label: string): boolean => {
-  const declared = Manifest.removeFrom({ ...manifest.crons[label] })
-  return listDefinitions(versions).some(({ crons }) =>
-    Equal.equals(Manifest.removeFrom({ ...crons?.[label] }), declared)
+const listMethods = (manifest: Manifest.Manifest): ReadonlyArray<DeclaredMethod> => {
+  const feature = Manifest.toFeature(manifest)
+  return methodKinds.flatMap((kind) =>
+    Object.entries(feature[kind]).map(([tag, method]) => ({
+      kind,
+      tag,
+      declaredBy: manifest,
+      origin: Manifest.originOf(method)
+    }))
   )
 }
 
-const listDefinitions = ({ earlier, own }: Versions): ReadonlyArray<WrittenDefinition> => [
-  own,
-  ...earlier.map(({ definition }) => definition)
-]
+/** A definition holds copies of methods, so they are recognized by their name and origin. */
+const hasMethod = (definition: WrittenDefinition, { kind, origin, tag }: DeclaredMethod): boolean => {
+  const method = definition[kind]?.[tag]
+  return method !== undefined && Manifest.originOf(method) === origin
+}
+
+/**
+ * Whether the definition uses the method's feature, but has a hand-written method in its place. One that is
+ * older than the feature does not count, because the feature was probably meant to replace it.
+ */
+const replacesByHand = (
+  definition: WrittenDefinition,
+  { declaredBy, kind, origin, tag }: DeclaredMethod
+): boolean => {
+  const method = definition[kind]?.[tag]
+  if (method === undefined || Manifest.originOf(method) !== undefined) return false
+  return Manifest.findAll(definition)
+    .values()
+    .some((used) => used === declaredBy || used === origin)
+}
+
+/** A cron is only data, so any cron with the same label and fields counts, whoever has written it. */
+const hasCron = ({ crons }: WrittenDefinition, label: string, declared: object): boolean => {
+  const cron = crons?.[label]
+  return cron !== undefined && Equal.equals(Manifest.removeFrom(cron), Manifest.removeFrom(declared))
+}
 
 /**
  * Throws if a feature's cron has the name of an inherited cron that does something else, because it would
@@ -148,13 +172,20 @@ export const checkCronLabels = (
   own: WrittenDefinition,
   inherited: WrittenDefinition["crons"] = {}
 ): void => {
-  for (const [label, { payload, run }] of Object.entries(inherited)) {
+  for (const [label, inheritedCron] of Object.entries(inherited)) {
     const cron = own.crons?.[label]
     if (cron === undefined || Manifest.originOf(cron) === undefined) continue
-    if (cron.run !== run || !Equal.equals({ ...cron.payload }, { ...payload }))
+    if (!doSameWork(cron, inheritedCron))
       throw new Error(
-        `${name}: a feature's cron ${label} would end the inherited cron of that name, which runs ${run}. ` +
+        `${name}: a feature's cron ${label} would end the inherited cron of that name, which runs ${inheritedCron.run}. ` +
           "Give the new cron a different name. To replace the old one on purpose, move the new one to the crons of this version's class"
       )
   }
 }
+
+/**
+ * Unlike `hasCron`, this ignores when the crons fire, so that a feature can reschedule an inherited cron. An
+ * absent payload is the same as an empty one.
+ */
+const doSameWork = (a: Cron, b: Cron): boolean =>
+  a.run === b.run && Equal.equals({ ...a.payload }, { ...b.payload })
