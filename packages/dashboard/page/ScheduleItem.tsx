@@ -69,6 +69,7 @@ const formatPayload = (answer: Request.Answer<Schedule.Details> | undefined): st
 const Details = ({ item, onShowLane, showChange }: ItemProps) => {
   const { attempts, id, kind, lane, lastError } = item
   const answer = usePolling(Schedule.readDetails, id)
+  const cancel = item.state === "Failed" ? Schedule.cancelFailed : Schedule.cancel
   // A cancellation cannot be undone, so its first button only reveals a second one.
   const [isConfirmingCancel, setConfirmingCancel] = useState(false)
   return (
@@ -94,7 +95,7 @@ const Details = ({ item, onShowLane, showChange }: ItemProps) => {
       {isConfirmingCancel && (
         <div class="answers">
           <p>It will never run. This cannot be undone.</p>
-          <ActionButton class="harm" action={() => showChange(Schedule.cancel(item))}>
+          <ActionButton class="harm" action={() => showChange(cancel(item))}>
             Cancel it
           </ActionButton>
         </div>

@@ -40,7 +40,7 @@ export const LaneRanking = (props: {
 const explainRanking = (busiest: BusiestLanes | null): string => {
   if (busiest === null) return "Only the leader knows the lanes, and it does not answer."
   if (busiest.isPartial) return "There are too many lanes to compare all, so a longer one may be missing."
-  return "A job counts once it is due. During a pause of its name or of all, it may be missing."
+  return "Only jobs that are due are counted. Counts may be too low while a name or the whole schedule is paused."
 }
 
 /**

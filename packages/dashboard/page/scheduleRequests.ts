@@ -22,6 +22,9 @@ export const isLane = (selector: Selector): selector is Lane =>
 /** The most items that one request lists, and the most jobs that one request cancels. */
 export const maxItems = 10_000
 
+/** The states by which a list can be filtered. "Pending" includes the running jobs. */
+export type ListedState = Exclude<ScheduledItem["state"], "Running">
+
 export type List = { readonly items: ReadonlyArray<ScheduledItem> }
 
 /**
@@ -29,7 +32,7 @@ export type List = { readonly items: ReadonlyArray<ScheduledItem> }
  * that serves the page may be unable to reach the leader's HTTP port, and is then asked itself.
  */
 export const readList = async (
-  query: Selector & { readonly state?: string; readonly limit: number }
+  query: Selector & { readonly state?: ListedState; readonly limit: number }
 ): Promise<Request.Answer<List>> => {
   const parameters = { ...query, limit: `${query.limit}` }
   const answer = await Request.get<List>("/leader/schedule", parameters)
@@ -56,15 +59,17 @@ export const retry = async ({ id, name }: ScheduledItem): Change => {
   return answer.result.retried ? { result: `${name} (${id}) is pending again.` } : itemHasChanged
 }
 
-export const cancel = async ({ id, name, state }: ScheduledItem): Change => {
-  // Somebody may have retried a failed item since the list was read, and then it must stay.
-  const answer =
-    state === "Failed"
-      ? await send<{ count: number }>("failed", { action: "Cancel", ids: [id] })
-      : await send<{ cancelled: boolean }>("cancel", { id })
+export const cancel = async ({ id, name }: ScheduledItem): Change => {
+  const answer = await send<{ cancelled: boolean }>("cancel", { id })
   if ("problem" in answer) return answer
-  const isCancelled = "count" in answer.result ? answer.result.count > 0 : answer.result.cancelled
-  return isCancelled ? { result: `${name} (${id}) was cancelled.` } : itemHasChanged
+  return answer.result.cancelled ? { result: `${name} (${id}) was cancelled.` } : itemHasChanged
+}
+
+/** Unlike `cancel`, this spares an item that somebody has retried since the list was read. */
+export const cancelFailed = async ({ id, name }: ScheduledItem): Change => {
+  const answer = await send<{ count: number }>("failed", { action: "Cancel", ids: [id] })
+  if ("problem" in answer) return answer
+  return answer.result.count > 0 ? { result: `${name} (${id}) was cancelled.` } : itemHasChanged
 }
 
 export const cancelLane = async (lane: Lane): Change => {
