@@ -57,6 +57,11 @@ describe("an error in JSON", () => {
     assert.deepStrictEqual(await postFault(), { problem: "n1 is ended" })
   })
 
+  it("whose body is null is described by its status", async () => {
+    answerWith(async () => Response.json(null, { status: 403 }))
+    assert.deepStrictEqual(await deleteKey(), { problem: "The response has status 403" })
+  })
+
   it("without a message is described by its status", async () => {
     answerWith(async () => Response.json({ error: "Bad Gateway" }, { status: 502 }))
     assert.deepStrictEqual(await readKeys(), { problem: "The response has status 502" })
