@@ -164,3 +164,23 @@ it("after the user's own change, the list is read at once, and leaves a page tha
   await page.getByRole("button", { name: "Previous", disabled: true }).waitFor()
   await page.close()
 })
+
+it("after a change whose answer was lost, the list shows its effect, although the item was open", async ({
+  open
+}) => {
+  const { send, url } = await startNode()
+  await send("acme")
+  const page = await open(url)
+  const { button, dialog, row } = locate(page)
+  await page.route("**/leader/schedule/cancel", async (route) => {
+    await route.fetch()
+    await route.fulfill({ body: "" })
+  })
+  await button("Manage the schedule").click()
+  await row("lane acme").click()
+  await button("Cancel item…").click()
+  await button("Cancel it").click()
+  await dialog.getByText("The change may have been made").waitFor()
+  await dialog.getByText("No items match.").waitFor()
+  await page.close()
+})

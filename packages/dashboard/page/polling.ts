@@ -4,19 +4,21 @@ import * as Request from "./request.ts"
 
 /**
  * Polls with `read`, and returns the latest answer. It returns `undefined` until the current `query` has an
- * answer, so that the result of a previous query is never shown. A new `changeCount` starts a read at once,
- * and keeps the last answer until then.
+ * answer, so that the result of a previous query is never shown.
+ *
+ * `changeCount` is how many changes the user has made to what is read. When it rises, a read starts at once,
+ * and the last answer is kept until that read ends.
  */
 export const usePolling = <Query, A>(
   read: (query: Query) => Promise<Request.Answer<A>>,
   query: Query,
-  { changeCount = 0, isPaused = false }: { readonly changeCount?: number; readonly isPaused?: boolean } = {}
+  changeCount = 0
 ): Request.Answer<A> | undefined => {
   const key = JSON.stringify(query)
   const [last, setLast] = useState<{ readonly key: string; readonly answer: Request.Answer<A> }>()
   useEffect(() => {
     // The cleanup clears this flag, which ends the loop and discards an answer that is still on its way.
-    let isCurrent = !isPaused
+    let isCurrent = true
     const poll = async (): Promise<void> => {
       if (!isCurrent) return
       const startedMillis = performance.now()
@@ -28,6 +30,6 @@ export const usePolling = <Query, A>(
     return () => {
       isCurrent = false
     }
-  }, [key, changeCount, isPaused])
+  }, [key, changeCount])
   return last?.key === key ? last.answer : undefined
 }
