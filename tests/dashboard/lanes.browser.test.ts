@@ -184,3 +184,15 @@ it("after a change whose answer was lost, the list shows its effect, although th
   await dialog.getByText("No items match.").waitFor()
   await page.close()
 })
+
+it("a list that is not from the leader says so, and why", async ({ open }) => {
+  const { send, url } = await startNode()
+  await send("acme")
+  const page = await open(url)
+  const { button, dialog, row } = locate(page)
+  await page.route(/\/leader\/schedule\?/, (route) => route.fulfill({ body: "" }))
+  await button("Manage the schedule").click()
+  await row("lane acme").waitFor()
+  await dialog.getByText(/not from the leader.*running or throttled.*is not JSON/).waitFor()
+  await page.close()
+})

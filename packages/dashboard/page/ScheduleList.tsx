@@ -60,8 +60,14 @@ export const ItemList = (props: {
   const { answer, items } = page
   if (answer === undefined) return null
   if ("problem" in answer) return <p class="bad">{asSentence(answer.problem)}</p>
+  const { leaderProblem } = answer.result
   return (
     <>
+      {leaderProblem !== undefined && (
+        <p class="bad">
+          {`This list is not from the leader, so it cannot show which jobs are running or throttled. ${asSentence(leaderProblem)}`}
+        </p>
+      )}
       {items.map((item) => (
         <ItemRow
           key={item.id}

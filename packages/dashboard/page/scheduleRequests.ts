@@ -25,7 +25,11 @@ export const maxItems = 10_000
 /** The states by which a list can be filtered. "Pending" includes the running jobs. */
 export type ListedState = Exclude<ScheduledItem["state"], "Running">
 
-export type List = { readonly items: ReadonlyArray<ScheduledItem> }
+export interface List {
+  readonly items: ReadonlyArray<ScheduledItem>
+  /** Why the leader has not supplied the list. If this is set, no job is listed as running or throttled. */
+  readonly leaderProblem?: string
+}
 
 /**
  * Lists the first items, by due time. Only the leader knows which jobs are running or throttled. But the node
@@ -35,8 +39,11 @@ export const readList = async (
   query: Selector & { readonly state?: ListedState; readonly limit: number }
 ): Promise<Request.Answer<List>> => {
   const parameters = { ...query, limit: `${query.limit}` }
-  const answer = await Request.get<List>("/leader/schedule", parameters)
-  return "result" in answer ? answer : Request.get("/schedule", parameters)
+  const fromLeader = await Request.get<List>("/leader/schedule", parameters)
+  if ("result" in fromLeader) return fromLeader
+  const fromThisNode = await Request.get<List>("/schedule", parameters)
+  if ("problem" in fromThisNode) return fromThisNode
+  return { result: { items: fromThisNode.result.items, leaderProblem: fromLeader.problem } }
 }
 
 /** `item` is `null` if it is no longer in the schedule. */
