@@ -16,7 +16,6 @@ import { NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
 import { type Rng, makeRng } from "@effect-raft/testing/internal/Rng"
 import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
 import type { Fault, Plan, ScheduledFault, Victim } from "@effect-raft/testing/internal/simulation/Plan"
-import * as MildPlans from "../support/MildPlans.ts"
 
 export type Aim = (drawn: Plan) => Plan
 
@@ -296,22 +295,6 @@ export const busy: Aim = (plan) => ({
 /** Disks are slow, and differ between the nodes, so that much can happen while a write is under way. */
 export const slowDisks: Aim = (plan) => ({ ...plan, diskMillis: [10, 150, 50, 150, 10, 50, 150] })
 
-/**
- * An operator keeps taking backups from the leader, and there are no other faults. Unlike a copy of the
- * database for a peer, a backup does not hold up the next snapshot, so commits of the database compete with
- * it.
- */
-export const backingUp: Aim = (plan) => {
-  const drawFault = (): Fault => ({ _tag: "Backup", node: "leader" })
-  const faults = drawFaults(
-    plan,
-    makeAimRng(plan, "backingUp"),
-    { everyMillis: 200, longestMillis: 1_000 },
-    drawFault
-  )
-  return { ...plan, size: 3, faults }
-}
-
 /** Nodes take a snapshot every four entries, and keep no trailing entries that the snapshot covers. */
 export const compacting: Aim = (plan) => ({
   ...plan,
@@ -407,12 +390,3 @@ export const powerCuts: Aim = (plan) => {
   }
   return { ...plan, faults: drawFaults(plan, rng, { everyMillis: 150, longestMillis: 200 }, drawFault) }
 }
-
-/**
- * A healthy cluster goes through the overload that `name` selects in MildPlans.ts, and must serve its callers
- * well during it and afterwards. This aim keeps only the seed of the drawn plan.
- */
-export const overloaded =
-  (name: MildPlans.Name): Aim =>
-  ({ seed }) =>
-    MildPlans.planOf(name, seed)

@@ -22,7 +22,7 @@ export interface Bug {
    * The package that contains `file`. Default: "core". For "storage-file", the simulated nodes use the real
    * write-ahead log, on simulated files.
    */
-  readonly package?: "archive" | "core" | "kv" | "node" | "sqlite" | "storage-file" | "web" | "workflows"
+  readonly package?: "core" | "storage-file"
   /** The source file, below the package's `src/internal`. */
   readonly file: string
   /** The text to replace. It must occur in the file exactly once. */
@@ -32,36 +32,6 @@ export interface Bug {
    * condition such as `index < 0` where `false` would be plainer.
    */
   readonly replace: string
-  /**
-   * What the hunt simulates (see Hunt.ts). Default: `Shelf`, a small key-value state machine. Only `Shelf`,
-   * "Alarms" and "Chain" use `aim` and `withDatabase`.
-   *
-   * - "Leases": a state machine whose clients acquire and renew leases.
-   * - "Alarms": two state machines in one group that both schedule timers.
-   * - "Chain": a SQL machine whose handler gives another result each time it runs.
-   * - "Agenda": a state machine with timers, jobs and a cron.
-   * - "Outbox": a SQL machine whose jobs run in lanes, also at a full quota.
-   * - "Journals", "SqlJournals": web callers who retry with idempotency keys while their access is revoked
-   *   and granted. The state is in memory or in SQL.
-   * - "Autopilot": a cluster whose members the autopilot manages.
-   * - "OverloadedStore": the real key-value store under overload.
-   * - "SlowLinks": `Shelf` with large commands on slow links.
-   * - "Lifetimes": the model test of workflows, which operators retry and delete.
-   */
-  readonly machine?:
-    | "Leases"
-    | "Alarms"
-    | "Chain"
-    | "Agenda"
-    | "Outbox"
-    | "Journals"
-    | "SqlJournals"
-    | "Autopilot"
-    | "OverloadedStore"
-    | "SlowLinks"
-    | "Lifetimes"
-  /** Whether the nodes keep their state in the simulated files of a database, instead of in memory. */
-  readonly withDatabase?: true
   /**
    * The seed at which the hunt begins. Default: 1. This only saves time: if the seed no longer detects the
    * bug after a change of the code, the hunt continues with the following ones.

@@ -16,7 +16,7 @@ import type { Detection, Options } from "./Hunt.ts"
 export interface Order {
   /** The name of the bug to plant, or `undefined` to run the unchanged code. */
   readonly planted: string | undefined
-  /** The name of the bug that selects what is simulated: the state machine, the workload and the faults. */
+  /** The name of the bug that selects what is simulated: the storage and the faults. */
   readonly aimedAt: string
   readonly options: Options
 }

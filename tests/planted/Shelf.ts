@@ -1,6 +1,6 @@
 /**
- * `Shelf` is the small key-value state machine that the simulator runs by default when it hunts a planted bug
- * (see README.md). `ShelfWorkload.ts` has its clients.
+ * `Shelf` is the small key-value state machine that the simulator runs when it hunts a planted bug (see
+ * README.md). `ShelfWorkload.ts` has its clients.
  *
  * Every command replies with the key's previous text. So if a bug makes the states of two nodes differ, their
  * replies soon differ too.

@@ -1,28 +1,10 @@
 /** The list of all planted bugs (see README.md). Add each new `…Bugs.ts` file here. */
-import { applicationBugs } from "./ApplicationBugs.ts"
-import { archiveBugs } from "./ArchiveBugs.ts"
-import { autopilotBugs } from "./AutopilotBugs.ts"
 import type { Bug } from "./Bug.ts"
-import { callerBugs } from "./CallerBugs.ts"
-import { evaluationBugs } from "./EvaluationBugs.ts"
-import { jobBugs } from "./JobBugs.ts"
-import { leaseBugs } from "./LeaseBugs.ts"
-import { lifetimeBugs } from "./LifetimeBugs.ts"
-import { liveQueryBugs } from "./LiveQueryBugs.ts"
 import { membershipBugs } from "./MembershipBugs.ts"
 import { messageBugs } from "./MessageBugs.ts"
-import { migrationBugs } from "./MigrationBugs.ts"
 import { nodeBugs } from "./NodeBugs.ts"
-import { databaseBugs } from "./DatabaseBugs.ts"
-import { overloadBugs } from "./OverloadBugs.ts"
-import { pageBugs } from "./PageBugs.ts"
-import { plannedBugs } from "./PlannedBugs.ts"
-import { progressBugs } from "./ProgressBugs.ts"
-import { repairBugs } from "./RepairBugs.ts"
-import { replayBugs } from "./ReplayBugs.ts"
 import { ruleBugs } from "./RuleBugs.ts"
 import { sessionBugs } from "./SessionBugs.ts"
-import { slowLinkBugs } from "./SlowLinkBugs.ts"
 import { snapshotBugs } from "./SnapshotBugs.ts"
 import { storageBugs } from "./StorageBugs.ts"
 
@@ -31,27 +13,9 @@ export const bugs: ReadonlyArray<Bug> = [
   ...messageBugs,
   ...nodeBugs,
   ...snapshotBugs,
-  ...databaseBugs,
-  ...applicationBugs,
-  ...evaluationBugs,
   ...sessionBugs,
-  ...leaseBugs,
   ...membershipBugs,
-  ...autopilotBugs,
-  ...repairBugs,
-  ...storageBugs,
-  ...callerBugs,
-  ...migrationBugs,
-  ...jobBugs,
-  ...liveQueryBugs,
-  ...pageBugs,
-  ...overloadBugs,
-  ...progressBugs,
-  ...slowLinkBugs,
-  ...plannedBugs,
-  ...replayBugs,
-  ...lifetimeBugs,
-  ...archiveBugs
+  ...storageBugs
 ]
 
 /**

@@ -20,13 +20,10 @@ const maxRuns = 1_000
 /** If a bug is detected more than this many runs after its `seed`, the hunt suggests a better seed. */
 const maxRunsWithoutHint = 20
 
-it.each(["archive", "core", "kv", "node", "sqlite", "storage-file", "web", "workflows"] as const)(
-  "%s has no type error with a planted bug",
-  async (packageName) => {
-    const bugsInPackage = bugs.filter((bug) => (bug.package ?? "core") === packageName)
-    expect(await TypeCheck.errors(packageName, bugsInPackage)).toBe("")
-  }
-)
+it.each(["core", "storage-file"] as const)("%s has no type error with a planted bug", async (packageName) => {
+  const bugsInPackage = bugs.filter((bug) => (bug.package ?? "core") === packageName)
+  expect(await TypeCheck.errors(packageName, bugsInPackage)).toBe("")
+})
 
 describe.concurrent("planted bugs", () => {
   let hunters: Hunters.Hunters

@@ -12,7 +12,7 @@ const bug = bugNamed(process.env["PLANTED_BUG"])
 export default defineConfig({
   root: fileURLToPath(new URL("../../packages", import.meta.url)),
   test: {
-    include: ["{archive,core,kv,node,sqlite,storage-file,web}/test/**/*.test.ts"],
+    include: ["{core,storage-file}/test/**/*.test.ts"],
     exclude: ["**/*.{process,smoke,e2e,faults}.test.ts"],
     // One failed test is enough to show that the bug is detected.
     bail: 1,

@@ -6,9 +6,8 @@
  * distance between the nodes. The kinds are an in-memory state machine ("memory"), a SQL machine ("sql"), the
  * key-value store ("store"), and a storage engine under `OnDiskRaft` ("engine").
  *
- * These few cases are chosen so that one of them fails if a fix for planned operations is undone;
- * `tests/planted/PlannedBugs.ts` lists such bugs. `tests/faults/planned-operations.faults.test.ts` runs all
- * combinations.
+ * These few cases are chosen so that one of them fails if a fix for planned operations is undone.
+ * `tests/faults/planned-operations.faults.test.ts` runs all combinations.
  */
 import * as Matrix from "../../../tests/support/planned/Matrix.ts"
 

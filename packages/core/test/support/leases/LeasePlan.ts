@@ -1,6 +1,6 @@
 /**
  * Draws the _plans_ for simulated runs with leases: the cluster's size and settings, and the schedule of its
- * faults. `LeaseRuns` and the hunt for planted bugs use them.
+ * faults. `LeaseRuns` uses them.
  *
  * The faults are those that could make a lease too short or too long: wall clocks are wrong and jump,
  * monotonic clocks run up to 1 % fast or slow, leaders change, and nodes restart, often from a snapshot. The
