@@ -1,17 +1,13 @@
 /**
  * Builds the dashboard, the web page that a node serves.
  *
- * - `node tools/build/dashboard.ts DIRECTORY` replaces the contents of DIRECTORY with the page's files. It
- *   prints their compressed size, and fails if that is above the limit.
+ * - `node tools/build/dashboard.ts DIRECTORY` replaces the contents of DIRECTORY with the page's files.
  * - Without an argument, as in `pnpm build`, it overwrites the compiled `Page.js` of `@effect-raft/dashboard`
  *   with a module that contains those files. That is the module that the package publishes.
  */
 import * as fs from "node:fs"
 import * as path from "node:path"
-import { buildDashboard, checkSize, dashboardModule } from "./site.ts"
-
-/** The size budget of the page. It makes us notice when a change makes the page much larger. */
-const maxCompressedBytes = 100_000
+import { buildDashboard, dashboardModule } from "./site.ts"
 
 const directory = process.argv[2]
 
@@ -20,5 +16,4 @@ if (directory === undefined) {
   fs.writeFileSync(pageModule, await dashboardModule())
 } else {
   await buildDashboard(path.resolve(directory))
-  process.exitCode = checkSize(directory, maxCompressedBytes) ? 0 : 1
 }

@@ -6,7 +6,7 @@ import * as fs from "node:fs"
 import * as path from "node:path"
 import type { OutputAsset, OutputChunk } from "rolldown"
 
-export const licencesFile = "licences.txt"
+const licencesFile = "licences.txt"
 
 /**
  * Returns the directory of the library that a file belongs to, which is its path up to the last

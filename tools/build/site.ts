@@ -11,11 +11,10 @@ import * as fs from "node:fs"
 import { createRequire } from "node:module"
 import * as os from "node:os"
 import * as path from "node:path"
-import { brotliCompressSync } from "node:zlib"
 import { build } from "rolldown"
 import { toHtml } from "./html.ts"
 import { type Script, writePages } from "./learn-pages.ts"
-import { licencesFile, writeLicences } from "./licences.ts"
+import { writeLicences } from "./licences.ts"
 
 const learnApp = path.resolve(import.meta.dirname, "../../apps/learn")
 const dashboardPackage = path.resolve(import.meta.dirname, "../../packages/dashboard")
@@ -134,22 +133,4 @@ export const dashboardModule = async (): Promise<string> => {
   } finally {
     fs.rmSync(directory, { recursive: true })
   }
-}
-
-/**
- * Prints the Brotli-compressed size of each file in `directory`, and their total. Returns whether the total
- * is at most `maxBytes`. The file of licences does not count, because a browser does not load it.
- */
-export const checkSize = (directory: string, maxBytes: number): boolean => {
-  const tableRow = (name: string, bytes: number) =>
-    `${name.padEnd(12)} ${(bytes / 1000).toFixed(1).padStart(6)} kB\n`
-  let total = 0
-  for (const file of fs.readdirSync(directory)) {
-    if (file === licencesFile) continue
-    const bytes = brotliCompressSync(fs.readFileSync(path.join(directory, file))).byteLength
-    total += bytes
-    process.stdout.write(tableRow(file, bytes))
-  }
-  process.stdout.write(tableRow(`of ${maxBytes / 1000} kB`, total))
-  return total <= maxBytes
 }

@@ -12,7 +12,6 @@ const root = path.resolve(import.meta.dirname, "../../../..")
 
 /** Returns the teardown, which stops the server. */
 export default async (project: TestProject): Promise<() => Promise<void>> => {
-  // The build prints the page's size, and fails if it is too large.
   execFileSync(process.execPath, [path.join(root, "tools/build/learn.ts")], { stdio: "inherit" })
   const command = [path.join(root, "packages/cli/src/main.ts"), "learn", "--port", "0"]
   const server = spawn(process.execPath, command, { stdio: ["ignore", "pipe", "inherit"] })

@@ -10,7 +10,6 @@ import * as Chromium from "../../../../tools/vitest/Chromium.ts"
 
 export default (project: TestProject): void => {
   project.provide("chromium", Chromium.find())
-  // The script also prints the sizes of the files, and fails if the page is too large.
   const script = path.resolve(import.meta.dirname, "../../../../tools/build/dashboard.ts")
   execFileSync(process.execPath, [script, site], { stdio: "inherit" })
 }
