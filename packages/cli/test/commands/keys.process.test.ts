@@ -6,6 +6,7 @@
  * address_, and connects to that over TCP. A node listens for clients at `--clients`, and `--clients-at`
  * makes it advertise another address.
  */
+import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as Lease from "@effect-raft/kv/Lease"
 import { describe, expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -235,6 +236,12 @@ describe("with nodes that do not answer", () => {
       const both = ["--endpoint", `${gone.url},${url}`]
       expect((yield* InProcess.run(["put", "k", "v", ...both])).code).toBe(0)
 
+      // A new store begins at version 0, and soon switches to the latest.
+      const { version } = KvMachine.internals.machine
+      const storeRow = new RegExp(`^effect-raft/kv/KvMachine +Active +${version} +0 +0 +-$`, "m")
+      const readReport = InProcess.run(["status", "--endpoint", url, ...LongTimeouts.clientFlags])
+      yield* until(Effect.map(readReport, ({ outputLines }) => storeRow.test(String(outputLines[0]))))
+
       // The report has a table of the nodes, and one of the state machines.
       const status = yield* InProcess.run(["status", ...both, ...LongTimeouts.clientFlags])
       expect(status.code).toBe(0)
@@ -248,7 +255,7 @@ describe("with nodes that do not answer", () => {
         ),
         "",
         expect.stringMatching(/^MACHINE +STATE +VERSION +SCHEDULED +SCHEDULE BYTES +OLDEST OVERDUE$/),
-        expect.stringMatching(/^effect-raft\/kv\/KvMachine +Active +0 +0 +0 +-$/)
+        expect.stringMatching(storeRow)
       ])
 
       const asJson = yield* InProcess.run(["status", "--json", ...both, ...LongTimeouts.clientFlags])
