@@ -6,10 +6,11 @@
  * - The _long run_, `.ci/run --all`, adds the tests that are slow or need other programs.
  * - The remaining projects are not steps of `.ci/run`, and are started separately.
  *
- * Each project of the first two groups has a step of the same name in `.ci/run`, and
- * `tools/check/test-files.ts` checks that no test file is left out by accident. The packages import each
- * other's sources, so they need not be built first.
+ * Each project of the first two groups has a step of the same name in `.ci/run`, which may defer single files
+ * to the long run. `tools/check/test-files.ts` checks that no test file is left out by accident. The packages
+ * import each other's sources, so they need not be built first.
  */
+import { availableParallelism } from "node:os"
 import { configDefaults, defineConfig, type TestProjectInlineConfiguration } from "vitest/config"
 import { BaseSequencer, type TestSpecification } from "vitest/node"
 import { makeProgressReporter } from "./tools/vitest/ProgressReporter.ts"
@@ -52,8 +53,10 @@ const gate = [
       ...longExamples
     ]
   }),
-  // Tests with real sockets or child processes.
+  // Tests with real sockets or child processes. They spend much of their time waiting, so a host with few
+  // cores runs more files at once than it has cores.
   project("processes", ["**/*.process.test.ts"], {
+    maxWorkers: Math.max(4, availableParallelism()),
     globalSetup: [bundleSetup],
     setupFiles: ["tools/vitest/OpenSockets.ts"]
   }),

@@ -2,11 +2,11 @@
  * Checks that CI runs every test file, unless `notInCi` below says why it does not. Any other file that CI
  * does not run is "lost": the script names it, and exits with code 1. It is a part of `pnpm check`.
  *
- * CI has two sets of steps, which `.ci/run` lists. Every change must pass the "gate", and the "long run" is
- * the gate plus all other steps. A step that runs a Vitest project has the name of that project, so we can
- * ask Vitest which files belong to a step.
+ * A step of `.ci/run` that runs a Vitest project has the name of that project, so we can ask Vitest which
+ * files belong to a step. The script also checks that `.ci/deferred` lists only files that can be deferred.
  */
 import { execFileSync } from "node:child_process"
+import { readFileSync } from "node:fs"
 import * as path from "node:path"
 import { createVitest } from "vitest/node"
 
@@ -23,21 +23,20 @@ const readLines = (program: string, ...args: ReadonlyArray<string>) =>
   execFileSync(program, args, { cwd: root, encoding: "utf8" }).trim().split("\n")
 
 // If TEST_SCALE is not set, the project `test` leaves out the `*.slow.test.ts` files. They would then count
-// as lost, although the step `full-size` sets the variable and runs them.
+// as lost, although the step `slow` sets the variable and runs them.
 process.env["TEST_SCALE"] = "1"
 const vitest = await createVitest("test", { root, watch: false })
 const specifications = await vitest.globTestSpecifications()
 await vitest.close()
 
-/** The test files that these steps run, as paths from the root in Git's notation. */
-const findFilesOfSteps = (steps: ReadonlyArray<string>) =>
-  new Set(
-    specifications
-      .filter(({ project }) => steps.includes(project.name))
-      .map(({ moduleId }) => path.relative(root, moduleId).replaceAll(path.sep, "/"))
-  )
-const gateFiles = findFilesOfSteps(readLines("bash", ".ci/run", "--list"))
-const longRunFiles = findFilesOfSteps(readLines("bash", ".ci/run", "--list", "--all"))
+const steps = [...readLines("bash", ".ci/run", "--list"), ...readLines("bash", ".ci/run", "--list", "--all")]
+
+/** The test files that CI runs, as paths from the root in Git's notation. */
+const filesInCi = new Set(
+  specifications
+    .filter(({ project }) => steps.includes(project.name))
+    .map(({ moduleId }) => path.relative(root, moduleId).replaceAll(path.sep, "/"))
+)
 
 /** This also matches names that Vitest is not told to look for, such as `x.spec.ts` and `x.test.tsx`. */
 const testFileName = /\.(test|spec|hunt)\.[cm]?[jt]sx?$/
@@ -51,17 +50,22 @@ const testFiles = listGitFiles("--cached", "--others").filter(
 )
 
 const hasReason = (file: string) => Object.keys(notInCi).some((glob) => path.matchesGlob(file, glob))
-const notRun = testFiles.filter((file) => !longRunFiles.has(file))
-const lost = notRun.filter((file) => !hasReason(file))
+const lost = testFiles.filter((file) => !filesInCi.has(file) && !hasReason(file))
+
+const deferred = readFileSync(path.join(root, ".ci/deferred"), "utf8")
+  .split("\n")
+  .filter((line) => line !== "" && !line.startsWith("#"))
+const notDeferrable = deferred.filter(
+  (file) => !filesInCi.has(file) || !/\.(slow|process)\.test\.ts$/.test(file)
+)
 
 for (const file of lost)
   console.log(
     `${file} runs in no step of .ci/run. Give it a name that a project of vitest.config.ts includes, give that project a step, ` +
       "or add the file to the list in tools/check/test-files.ts, with the reason"
   )
-console.log(
-  `${testFiles.length} test files: ${gateFiles.size} in the gate, ` +
-    `${longRunFiles.size - gateFiles.size} only in the long run, ` +
-    `${notRun.length - lost.length} listed with a reason, ${lost.length} lost`
-)
-process.exitCode = lost.length === 0 ? 0 : 1
+for (const file of notDeferrable)
+  console.log(
+    `.ci/deferred lists ${file}. Expected the path of an existing .slow.test.ts or .process.test.ts file`
+  )
+process.exitCode = lost.length + notDeferrable.length === 0 ? 0 : 1

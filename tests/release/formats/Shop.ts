@@ -1,8 +1,8 @@
 /**
- * The application whose files `ShopRecording.ts` records for each release, and with which `formats.test.ts`
- * reads them again. It has two state machines: `Shop` sells seats in SQLite, and `Venue` lists them in
- * memory. Its commands are chosen to leave many different things in the log, and not to make a sensible
- * shop.
+ * The application whose files `ShopRecording.ts` records for each release, and with which
+ * `formats.process.test.ts` reads them again. It has two state machines: `Shop` sells seats in SQLite, and
+ * `Venue` lists them in memory. Its commands are chosen to leave many different things in the log, and not to
+ * make a sensible shop.
  *
  * It resembles the application template but does not import it, because the template may change. Recordings
  * depend on the migrations and Schemas here, and on the venue's handler, so only add to them.

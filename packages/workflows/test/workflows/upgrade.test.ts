@@ -1,6 +1,7 @@
 /**
  * The switch to version 2 of `ClusterMachine`, for workflows that version 0 has stored without the links to
- * the children that they share. `tests/release/formats.test.ts` opens real directories of earlier releases.
+ * the children that they share. `tests/release/formats.process.test.ts` opens real directories of earlier
+ * releases.
  */
 import { assert, it, vi } from "vitest"
 import { structure } from "../../src/internal/machine/ClusterSnapshot.ts"

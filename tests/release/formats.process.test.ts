@@ -60,7 +60,6 @@ import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as KvCalls from "./formats/KvCalls.ts"
 import * as ReplicatedRules from "./formats/ReplicatedRules.ts"
 import { constantOf } from "../../tools/docs/reference/Source.ts"
-import { includesSlow } from "../../tools/vitest/Scale.ts"
 
 const recordingsRoot = path.join(import.meta.dirname, "formats")
 
@@ -89,11 +88,6 @@ const monthAfterRecording = "2026-04-01T01:31:00Z"
 /** Declares a test whose clock runs at real speed, but starts a minute after the recording. */
 const scenario: typeof liveScenario = (name, test) =>
   liveScenario(name, () => test().pipe(startingAt(minuteAfterRecording)))
-
-/** Like `scenario`, but declares the test only in a run that includes the slow tests. */
-const slowScenario: typeof scenario = (name, test) => {
-  if (includesSlow) scenario(name, test)
-}
 
 /** In an archive's segment and in the copy of a database, the format version follows 8 bytes of magic. */
 const formatVersionOffset = 8
@@ -311,7 +305,7 @@ for (const version of versions) {
     )
   })
 
-  slowScenario(`the sleeping, finished and dead workflows of release ${version} repeat no step`, () =>
+  scenario(`the sleeping, finished and dead workflows of release ${version} repeat no step`, () =>
     Effect.gen(function* () {
       const { dead, finished, sleeping } = Workflows.orders
       const directory = yield* copyToTemporary(file("workflows"))
@@ -339,22 +333,19 @@ for (const version of versions) {
     })
   )
 
-  if (includesSlow)
-    describe(`the sleeping, dead and waiting workflows of release ${version} that share children`, () => {
-      scenario("repeat no step on their data directory", () =>
-        Effect.flatMap(copyToTemporary(file("shared-workflows/data")), (directory) =>
-          checkPurchases(directory)
-        )
-      )
+  describe(`the sleeping, dead and waiting workflows of release ${version} that share children`, () => {
+    scenario("repeat no step on their data directory", () =>
+      Effect.flatMap(copyToTemporary(file("shared-workflows/data")), (directory) => checkPurchases(directory))
+    )
 
-      scenario("repeat no step after a restore of their backup", () =>
-        Effect.flatMap(restore(file("shared-workflows/all.backup"), Workflows.member), (directory) =>
-          checkPurchases(directory)
-        )
+    scenario("repeat no step after a restore of their backup", () =>
+      Effect.flatMap(restore(file("shared-workflows/all.backup"), Workflows.member), (directory) =>
+        checkPurchases(directory)
       )
-    })
+    )
+  })
 
-  if (includesSlow && !versionsBeforeLanes.includes(version))
+  if (!versionsBeforeLanes.includes(version))
     describe(`the lanes that release ${version} has paused`, () => {
       scenario("stay paused on their data directory", () =>
         Effect.flatMap(copyToTemporary(file("paused-lanes/data")), checkPausedLanes)
@@ -365,84 +356,82 @@ for (const version of versions) {
       )
     })
 
-  if (includesSlow)
-    describe(`the shop's files of release ${version}`, () => {
-      const shop = read("shop/expected.json") as ShopRecording.Expected
-      const hasRecordedSqlite = process.versions["sqlite"] === shop.sqlite
+  describe(`the shop's files of release ${version}`, () => {
+    const shop = read("shop/expected.json") as ShopRecording.Expected
+    const hasRecordedSqlite = process.versions["sqlite"] === shop.sqlite
 
-      // This also checks the venue's digest, which a starting node compares with the one in store.identity.
-      scenario(
-        "the shop starts on its cleanly stopped directory, and has its rows, idempotency keys and failed jobs",
-        () =>
-          Effect.gen(function* () {
-            const directory = yield* copyToTemporary(file("shop/data"))
-            yield* checkShop(directory, shop)
-          })
-      )
-
-      // A migration may be replayed only on the version of SQLite that first ran it. CI runs this file on two
-      // versions of Node, so that both branches are tested.
-      scenario(
-        `the shop replays a migration on SQLite ${shop.sqlite}; on any other version it fails, and leaves its database unchanged`,
-        () =>
-          Effect.gen(function* () {
-            // With the database from before the second migration, the node must replay the log from there.
-            const directory = yield* copyToTemporary(file("shop/data"))
-            const database = path.join(directory, "state.0.db")
-            fs.copyFileSync(file("shop/earlier.db"), database)
-            if (hasRecordedSqlite) return yield* checkShop(directory, shop)
-
-            const { message } = yield* RaftNode.use((node) => node.failure).pipe(
-              Effect.provide(Shop.layer(directory)),
-              Effect.flip
-            )
-            expect(message).toMatch(new RegExp(`runs migration 2.*with Node.js ${shop.node},`))
-            expect(fs.readFileSync(database).equals(fs.readFileSync(file("shop/earlier.db")))).toBe(true)
-          })
-      )
-
-      scenario("when the shop starts a day later, its recorded timers and its cron run", () =>
+    // This also checks the venue's digest, which a starting node compares with the one in store.identity.
+    scenario(
+      "the shop starts on its cleanly stopped directory, and has its rows, idempotency keys and failed jobs",
+      () =>
         Effect.gen(function* () {
           const directory = yield* copyToTemporary(file("shop/data"))
-          // The nightly cron writes a report. Two timers release the holds on seat 2 of blocks A and B.
-          const hasTodaysReport = (rows: ReadonlyArray<string>) =>
-            rows.includes("note 'report of 2026-03-02'")
-          const hasHeldSeat = (rows: ReadonlyArray<string>) => rows.some((row) => /^seat .2/.test(row))
-          const { rows } = yield* Shop.waitUntil(
-            Shop.contents,
-            ({ rows }) => hasTodaysReport(rows) && !hasHeldSeat(rows)
-          ).pipe(Effect.provide(Shop.layer(directory)), startingAt(dayAfterRecording))
-          const deletedRows = shop.contents.rows.filter((row) => !rows.includes(row))
-          expect(deletedRows).toEqual(["seat A2 ann", "seat B2 ann"])
+          yield* checkShop(directory, shop)
         })
-      )
+    )
 
-      scenario(
-        "the shop's backup has the same digests, and is restored with its rows, idempotency keys and failed jobs",
-        () =>
-          Effect.gen(function* () {
-            expect(yield* ShopDigests.computeDigests(file("shop/shop.backup"))).toEqual(shop.digests)
-            yield* checkShop(yield* restore(file("shop/shop.backup"), Shop.member), shop)
-          })
-      )
+    // A migration may be replayed only on the version of SQLite that first ran it. CI runs this file on two
+    // versions of Node, so that both branches are tested.
+    scenario(
+      `the shop replays a migration on SQLite ${shop.sqlite}; on any other version it fails, and leaves its database unchanged`,
+      () =>
+        Effect.gen(function* () {
+          // With the database from before the second migration, the node must replay the log from there.
+          const directory = yield* copyToTemporary(file("shop/data"))
+          const database = path.join(directory, "state.0.db")
+          fs.copyFileSync(file("shop/earlier.db"), database)
+          if (hasRecordedSqlite) return yield* checkShop(directory, shop)
 
-      scenario(
-        "an export of the shop's archive matches the digests in its segments, and has the same state as the backup",
-        () =>
-          Effect.gen(function* () {
-            const backup = path.join(yield* temporaryDirectory, "exported.backup")
-            const archive = yield* unpackArchive(version)
-            const { errorLines, outputLines } = yield* exportShop(archive, backup, shop.index)
-            // Unlike a node, an export replays a migration on another version of SQLite, but it warns.
-            const hasWarned = errorLines.some((line) =>
-              /the cluster ran migration 2 .* its result could differ/.test(String(line))
-            )
-            expect(hasWarned).toBe(!hasRecordedSqlite)
-            expect(outputLines.join("\n")).toMatch(new RegExp(`last checked index\\D+${shop.index}\\b`))
-            expect(yield* ShopDigests.computeDigests(backup)).toEqual(shop.digests)
-          })
-      )
-    })
+          const { message } = yield* RaftNode.use((node) => node.failure).pipe(
+            Effect.provide(Shop.layer(directory)),
+            Effect.flip
+          )
+          expect(message).toMatch(new RegExp(`runs migration 2.*with Node.js ${shop.node},`))
+          expect(fs.readFileSync(database).equals(fs.readFileSync(file("shop/earlier.db")))).toBe(true)
+        })
+    )
+
+    scenario("when the shop starts a day later, its recorded timers and its cron run", () =>
+      Effect.gen(function* () {
+        const directory = yield* copyToTemporary(file("shop/data"))
+        // The nightly cron writes a report. Two timers release the holds on seat 2 of blocks A and B.
+        const hasTodaysReport = (rows: ReadonlyArray<string>) => rows.includes("note 'report of 2026-03-02'")
+        const hasHeldSeat = (rows: ReadonlyArray<string>) => rows.some((row) => /^seat .2/.test(row))
+        const { rows } = yield* Shop.waitUntil(
+          Shop.contents,
+          ({ rows }) => hasTodaysReport(rows) && !hasHeldSeat(rows)
+        ).pipe(Effect.provide(Shop.layer(directory)), startingAt(dayAfterRecording))
+        const deletedRows = shop.contents.rows.filter((row) => !rows.includes(row))
+        expect(deletedRows).toEqual(["seat A2 ann", "seat B2 ann"])
+      })
+    )
+
+    scenario(
+      "the shop's backup has the same digests, and is restored with its rows, idempotency keys and failed jobs",
+      () =>
+        Effect.gen(function* () {
+          expect(yield* ShopDigests.computeDigests(file("shop/shop.backup"))).toEqual(shop.digests)
+          yield* checkShop(yield* restore(file("shop/shop.backup"), Shop.member), shop)
+        })
+    )
+
+    scenario(
+      "an export of the shop's archive matches the digests in its segments, and has the same state as the backup",
+      () =>
+        Effect.gen(function* () {
+          const backup = path.join(yield* temporaryDirectory, "exported.backup")
+          const archive = yield* unpackArchive(version)
+          const { errorLines, outputLines } = yield* exportShop(archive, backup, shop.index)
+          // Unlike a node, an export replays a migration on another version of SQLite, but it warns.
+          const hasWarned = errorLines.some((line) =>
+            /the cluster ran migration 2 .* its result could differ/.test(String(line))
+          )
+          expect(hasWarned).toBe(!hasRecordedSqlite)
+          expect(outputLines.join("\n")).toMatch(new RegExp(`last checked index\\D+${shop.index}\\b`))
+          expect(yield* ShopDigests.computeDigests(backup)).toEqual(shop.digests)
+        })
+    )
+  })
 }
 
 // Of the builds with format version 1, only the backups are still readable. They have no log entries, so the
@@ -452,7 +441,7 @@ describe("a backup with format version 1", () => {
 
   scenario("is restored with the store's keys and its reminders", () => checkStoreBackup(build))
 
-  slowScenario("is restored with the shop's rows, idempotency keys and failed jobs", () =>
+  scenario("is restored with the shop's rows, idempotency keys and failed jobs", () =>
     Effect.gen(function* () {
       const directory = yield* restore(path.join(recordingsRoot, build, "shop/shop.backup"), Shop.member)
       yield* checkShop(directory, readJson(build, "shop/expected.json") as ShopRecording.Expected)
