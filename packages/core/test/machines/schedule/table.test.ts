@@ -259,6 +259,20 @@ if (includesSlow)
     })
   })
 
+// A `CommandDefect` would fail the command on this node, while a node with more stack applies it.
+it.for([
+  { method: "schedule", call: (planner: Planner) => planner.schedule("Fire", { name: "a" }, { key: "a" }) },
+  { method: "cancel", call: (planner: Planner) => planner.cancel("a") }
+])("a stack overflow inside meta.$method is thrown unchanged", ({ call }, { onTestFinished }) => {
+  // Where a real overflow strikes depends on V8, so this one is injected into the validation of the key.
+  const overflow = new RangeError("Maximum call stack size exceeded")
+  const isWellFormed = vi.spyOn(String.prototype, "isWellFormed").mockImplementation(() => {
+    throw overflow
+  })
+  onTestFinished(() => isWellFormed.mockRestore())
+  expect(() => runWithoutNodeQuota(new ScheduleTable(), call)).toThrow(overflow)
+})
+
 // No leader of this release proposes the entry, but a node that ignored it would diverge from older nodes.
 it("an earlier release's ExpireFailed removes the 256 oldest items that had failed by its time", () => {
   const table = new ScheduleTable()
