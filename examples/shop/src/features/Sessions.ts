@@ -1,6 +1,7 @@
 /** The guests who are logged in. Only the server calls these methods, in `Login.ts`. */
 import type { Caller } from "@effect-raft/core/Caller"
 import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
+import * as Duration from "effect/Duration"
 import * as Schema from "effect/Schema"
 
 export const sessionLifetime = "30 days"
@@ -18,17 +19,20 @@ export const isGuest = (sql: SqlMachine.ReadSql, _payload: unknown, { id, kind }
 export const serverOnly = () => false
 
 const payload = { guest: Schema.String }
+/** How long a session lasts, if not for `sessionLifetime`. The simulation needs short sessions. */
+const seconds = Schema.optionalKey(Schema.Int.check(Schema.isGreaterThan(0)))
 const internal = {
-  commands: { StartSession: { payload }, EndSession: { payload } },
+  commands: { StartSession: { payload: { ...payload, seconds } }, EndSession: { payload } },
   queries: { HasSession: { payload, success: Schema.Boolean } }
 }
 
 export const Sessions = SqlMachine.implement(internal, {
   StartSession: {
     allow: serverOnly,
-    apply: (sql, { guest }, meta) => {
+    apply: (sql, { guest, seconds }, meta) => {
       sql.run`INSERT OR IGNORE INTO sessions (guest) VALUES (${guest})`
-      meta.schedule("EndSession", { guest }, { after: sessionLifetime, key: `session ${guest}` })
+      const after = seconds === undefined ? sessionLifetime : Duration.seconds(seconds)
+      meta.schedule("EndSession", { guest }, { after, key: `session ${guest}` })
     }
   },
   EndSession: {
