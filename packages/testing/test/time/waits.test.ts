@@ -14,6 +14,7 @@ import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
+import * as RcMap from "effect/RcMap"
 import * as Scheduler from "effect/Scheduler"
 import * as Schema from "effect/Schema"
 import * as TestClock from "effect/testing/TestClock"
@@ -258,6 +259,28 @@ describe("a process that stands still does not change the run", () => {
 })
 
 describe("time passes while the cluster waits", () => {
+  it.effect("for an app's RcMap to release an entry that was last used at a fractional time", () =>
+    Effect.gen(function* () {
+      let isReleased = false
+      const release = Effect.sync(() => {
+        isReleased = true
+      })
+      const useTwice = Effect.gen(function* () {
+        const map = yield* RcMap.make({
+          lookup: () => Effect.addFinalizer(() => release),
+          idleTimeToLive: 100
+        })
+        // The uses are at 0.1 and 0.2 ms, so the map sleeps until 100.1 ms, and then for 0.1 ms more. As
+        // floats, these add up to slightly less than its deadline of 100.2 ms.
+        const use = Effect.delay(Effect.scoped(RcMap.get(map, "key")), 0.1)
+        yield* Effect.replicateEffect(use, 2)
+      })
+      const cluster = yield* RaftTest.make(Counter, { size: 1, app: Layer.effectDiscard(useTwice) })
+      yield* cluster.advance(200)
+      assert.isTrue(isReleased)
+    })
+  )
+
   it.effect("for the finalizer of an effect that drive has interrupted at its deadline", () =>
     Effect.gen(function* () {
       const cluster = yield* RaftTest.make(Counter)

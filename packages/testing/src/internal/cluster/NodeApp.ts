@@ -74,15 +74,8 @@ export const start = Effect.fnUntraced(function* ({ clock, context, layer, seed,
   const killed = Deferred.makeUnsafe<void>()
   const isKilled = () => Deferred.isDoneUnsafe(killed)
 
-  // After a kill, no sleep on this clock returns. Closing the scope would not be enough: a finalizer that
-  // waits delays the interruption of other fibers, and a timer could wake those although their process is
-  // dead.
-  const killableClock = afterEachSleep(
-    clock,
-    Effect.suspend(() => (isKilled() ? Effect.never : Effect.void))
-  )
   const appContext = context.pipe(
-    Context.add(Clock.Clock, killableClock),
+    Context.add(Clock.Clock, makeAppClock(clock, isKilled)),
     Context.add(IsRepeatable, true),
     Context.add(Random.Random, yield* Random.withSeed(Random.Random, seed))
   ) as Context.Context<unknown>
@@ -123,3 +116,21 @@ export const start = Effect.fnUntraced(function* ({ clock, context, layer, seed,
   }
   return app
 })
+
+/** Makes the application's clock, which differs from its node's clock in two ways. */
+const makeAppClock = (nodeClock: Clock.Clock, isKilled: () => boolean): Clock.Clock => {
+  // After a kill, no sleep returns. Closing the scope would not be enough: a finalizer that waits delays the
+  // interruption of other fibers, and a timer could wake those although their process is dead.
+  const hangIfKilled = Effect.suspend(() => (isKilled() ? Effect.never : Effect.void))
+
+  // `currentTimeMillis` is a whole number, as on a real clock. Effect's `RcMap` sleeps for `deadline - now`
+  // until that is no longer positive. With fractions, a rounding error can leave less than half a nanosecond,
+  // which is a `Duration` of zero, so that loop would never let virtual time pass.
+  const readWholeMillis = () => Math.floor(nodeClock.currentTimeMillisUnsafe())
+
+  return {
+    ...afterEachSleep(nodeClock, hangIfKilled),
+    currentTimeMillis: Effect.sync(readWholeMillis),
+    currentTimeMillisUnsafe: readWholeMillis
+  }
+}

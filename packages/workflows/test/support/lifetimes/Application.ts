@@ -87,29 +87,8 @@ export const layer = (world: World) =>
     Layer.provide(Layer.provide(PersistedQueue.layer, RaftPersistedQueue.layer)),
     Layer.provideMerge(layerRunner(world.scenario)),
     Layer.provide(layerExpectedDefects),
-    Layer.provideMerge(Layer.merge(layerHashingInPlace, layerWholeMillis))
+    Layer.provideMerge(layerHashingInPlace)
   )
-
-/**
- * Shows whole milliseconds, as a real clock does. Backoffs put fractions on a `TestClock`. A rounding error
- * can then leave Effect's `RcMap` less than a nanosecond to sleep, and it would loop without letting time
- * pass.
- */
-const layerWholeMillis = Layer.effect(
-  Clock.Clock,
-  Clock.Clock.useSync((clock): Clock.Clock => {
-    const nowMillis = () => Math.floor(clock.currentTimeMillisUnsafe())
-    return {
-      currentTimeMillis: Effect.sync(nowMillis),
-      currentTimeMillisUnsafe: nowMillis,
-      currentTimeNanos: clock.currentTimeNanos,
-      currentTimeNanosUnsafe: () => clock.currentTimeNanosUnsafe(),
-      monotonicTimeNanos: clock.monotonicTimeNanos,
-      monotonicTimeNanosUnsafe: () => clock.monotonicTimeNanosUnsafe(),
-      sleep: (duration) => clock.sleep(duration)
-    }
-  })
-)
 
 /**
  * A workflow may die of its own bug, or because its child was interrupted or deleted. Others fail the test.
