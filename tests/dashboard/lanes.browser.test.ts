@@ -196,3 +196,25 @@ it("a list that is not from the leader says so, and why", async ({ open }) => {
   await dialog.getByText(/not from the leader.*running or throttled.*is not JSON/).waitFor()
   await page.close()
 })
+
+it("a list that reaches its limit suggests choosing a name only while none is chosen", async ({ open }) => {
+  const { send, url } = await startNode()
+  await send("acme")
+  const page = await open(url)
+  const { button, dialog } = locate(page)
+  // Answer with as many copies of the one job as a list can have. That spares the test 199 turns of the page.
+  await page.route(/\/leader\/schedule\?/, async (route) => {
+    const response = await route.fetch()
+    const list = (await response.json()) as { readonly items: ReadonlyArray<object> }
+    const items = Array.from({ length: 10_000 }, (_, index) => ({ ...list.items[0], id: `${index}` }))
+    await route.fulfill({ json: { ...list, items } })
+  })
+  const limitNote = "The list is limited to the first 10,000 items."
+
+  await button("Manage the schedule").click()
+  await dialog.getByText(`${limitNote} Choose a name to see later items.`).waitFor()
+  await dialog.getByLabel("Name").selectOption({ label: "Notify" })
+  await dialog.getByText(limitNote, { exact: true }).waitFor()
+  await page.unrouteAll({ behavior: "wait" })
+  await page.close()
+})

@@ -1,7 +1,7 @@
 /** The list of items in `ScheduleDialog.tsx`: how a page of it is read, and how it is shown. */
 import type { ScheduledItem } from "@effect-raft/core/RaftNode"
 import { useEffect, useState } from "preact/hooks"
-import { asSentence } from "./format.ts"
+import { asSentence, counted } from "./format.ts"
 import { usePolling } from "./polling.ts"
 import type * as Request from "./request.ts"
 import { ItemRow } from "./ScheduleItem.tsx"
@@ -52,6 +52,7 @@ export const usePage = (
  */
 export const ItemList = (props: {
   readonly page: Page
+  readonly isFilteredByName: boolean
   readonly onShowLane: (name: string, lane: string) => void
   readonly showChange: Schedule.ShowChange
 }) => {
@@ -80,7 +81,10 @@ export const ItemList = (props: {
       ))}
       {items.length === 0 && <p class="soft none">No items match.</p>}
       {answer.result.items.length === Schedule.maxItems && (
-        <p class="soft none">The list ends here. Choose a name to see later items.</p>
+        <p class="soft none">
+          The list is limited to the first {counted(Schedule.maxItems, "item")}.
+          {!props.isFilteredByName && " Choose a name to see later items."}
+        </p>
       )}
     </>
   )
