@@ -4,8 +4,8 @@
  *
  * `find` walks the types of both releases in step, beginning at each public module, and reports where they
  * differ. An addition is reported only if it demands something of users, such as a required option or a new
- * case of a union. Throughout, `before` is from the old release, and `after` is its counterpart in the new
- * one.
+ * case of a union that they receive. Throughout, `before` is from the old release, and `after` is its
+ * counterpart in the new one.
  *
  * We cannot simply ask the compiler whether one type is assignable to the other. It would accept the removal
  * of an optional member, and refuse two identical copies of a class with a private member.
@@ -41,6 +41,8 @@ interface Location {
   readonly isInput: boolean
   /** The type is not the one at `path`, but one of its type arguments. */
   readonly isTypeArgument?: boolean
+  /** The path leads through a member of a port (see `isPortMember`). */
+  readonly isInPort: boolean
 }
 
 /** Types that are compared by position. `undefined` stands for an absent part, such as a constraint. */
@@ -49,7 +51,18 @@ type Types = ReadonlyArray<Type | undefined>
 /** A type that expands forever, such as `Omit<A<T[]>, "a">` within `A<T>`, makes ever longer paths. */
 const maxPathLength = 500
 
-const within = ({ isInput, path }: Location, suffix: string): Location => ({ isInput, path: path + suffix })
+const within = ({ isInPort, isInput, path }: Location, suffix: string): Location => ({
+  path: path + suffix,
+  isInput,
+  isInPort
+})
+
+/**
+ * Whether a union may gain cases here, which is so if users only supply its values. They also receive the
+ * arguments of a port that they implement, and may receive a type argument, as in `Listener<Event>`.
+ */
+const mayWiden = ({ isInPort, isInput, isTypeArgument }: Location): boolean =>
+  isInput && !isInPort && !isTypeArgument
 
 const isDeclaredIn = (symbol: Symbol | undefined, filePattern: RegExp): boolean =>
   symbol?.declarations.some(({ path }) => filePattern.test(path)) === true
@@ -61,11 +74,13 @@ const isOurs = (symbol: Symbol | undefined) => isDeclaredIn(symbol, /\/@effect-r
 const isForeign = (type: Type) =>
   (type.isClassOrInterface() || type.isTupleType()) && !isOurs(type.getSymbol())
 
+/** The _ports_ are the interfaces that users implement and pass as layers, such as storage and transport. */
+const isPortMember = (member: Symbol): boolean =>
+  isDeclaredIn(member, /\/(ports\/\w+|stores\/Service)\.d\.ts$/i)
+
 /** Whether users must supply this member. Usually its location says so, but there are two exceptions. */
 const isSuppliedByUsers = (member: Symbol, { isInput }: Location): boolean => {
-  // Users implement the _ports_, the interfaces of storage and transport for example, and pass them as
-  // layers.
-  if (isDeclaredIn(member, /\/(ports\/\w+|stores\/Service)\.d\.ts$/i)) return true
+  if (isPortMember(member)) return true
   // Users receive a handler's `meta`, although it is a type argument of an input.
   if (isDeclaredIn(member, /\/ApplyMeta\.d\.ts$/i)) return false
   return isInput
@@ -79,10 +94,9 @@ const declarationOf = (symbol: Symbol | undefined) => symbol?.declarations[0]?.r
 
 /**
  * The names of members that are not for users: `internals`, private fields, and names that begin with a
- * tilde. `~types` and `~effect…` do count, because they carry the types that the compiler infers in users'
- * code.
+ * tilde. Effect's `~effect…` do count, because they carry the types that the compiler infers in users' code.
  */
-const hiddenName = /^(internals$|~(?!types|effect)|#|__#)/
+const hiddenName = /^(internals$|~(?!effect)|#|__#)/
 
 /** Whether a member is no part of the public API, so that it may change freely. */
 const isHidden = (member: Symbol, checker: Checker): boolean => {
@@ -108,6 +122,9 @@ const isConst = (typeParameter: Type): boolean => {
   const { modifierFlags } = declarationOf(typeParameter.getSymbol()) as TypeParameterDeclaration
   return (modifierFlags & ModifierFlags.Const) !== 0
 }
+
+const hasDefault = (typeParameter: Type): boolean =>
+  (declarationOf(typeParameter.getSymbol()) as TypeParameterDeclaration).defaultType !== undefined
 
 /** The type parameters of an exported type, from the first of its declarations that has any. */
 const typeParametersOf = ({ declarations }: Symbol): ReadonlyArray<TypeParameterDeclaration> =>
@@ -166,6 +183,11 @@ export const find = (
    * The queue of comparisons. It makes the walk breadth-first, so a change is reported by its shortest path.
    */
   const pending: Array<() => void> = []
+  /**
+   * The state types of the state machines that the walk has met. A state machine's `~types` are not public,
+   * but its `Node` has the state as a type argument too, so we skip these types wherever they are one.
+   */
+  const machineStates = new Set<Type>()
   const undefinedType = checker.getUndefinedType()
   const publicModules = new Set(modulesBefore.values())
 
@@ -194,6 +216,9 @@ export const find = (
   const hasMembers = (type: Type) => checker.getPropertiesOfType(type).length > 0
   const publicMembersOf = (type: Type) =>
     byName(checker.getPropertiesOfType(type).filter((member) => !isHidden(member, checker)))
+
+  const memberTypeOf = (type: Type | undefined, name: string) =>
+    type && typeOf(checker.getPropertyOfType(type, name))
 
   /** Follows a re-export to the symbol that it names. */
   const resolveAlias = (symbol: Symbol) =>
@@ -276,6 +301,14 @@ export const find = (
   const isForeignMethod = (member: Symbol) =>
     !isOurs(member) && member.declarations.length > 0 && isCallable(typeOf(member)!)
 
+  /** Whether all that `operand` contributes to an intersection is optional members which `before` lacks. */
+  const addsOnlyOptionalMembers = (operand: Type, before: Type) =>
+    operand.isObjectType() &&
+    hasMembers(operand) &&
+    checker
+      .getPropertiesOfType(operand)
+      .every((member) => isOptional(member) && checker.getPropertyOfType(before, member.name) === undefined)
+
   // Comparing
 
   /**
@@ -284,6 +317,16 @@ export const find = (
   const compare = (location: Location, before: Type | undefined, after: Type | undefined): void => {
     if (before === after) return
     if (before === undefined || after === undefined) return reportChangedType(location, before, after)
+    if (location.isTypeArgument && machineStates.has(before)) return
+    if (mayWiden(location) && !before.isUnionType() && after.isUnionType())
+      return compareUnions(location, [before], after.getTypes())
+    if (after.isIntersectionType()) {
+      // A new operand with only optional members breaks nobody, but would shift the positions of the others.
+      const operandsBefore = before.isIntersectionType() ? before.getTypes() : [before]
+      const operandsAfter = after.getTypes().filter((operand) => !addsOnlyOptionalMembers(operand, before))
+      if (operandsAfter.length < after.getTypes().length && operandsAfter.length === operandsBefore.length)
+        return compareByPosition(location, operandsBefore, operandsAfter)
+    }
     // Types such as `string` are shared by the whole API. They are reported before `seenPairs` is consulted,
     // because accepting their change at one location must not hide the same change at another.
     if (before.flags !== after.flags || before.isLiteralType())
@@ -292,7 +335,7 @@ export const find = (
     if (before === undefinedType && location.isInput) return report(location, "can no longer be undefined")
     if (location.path.length > maxPathLength) throw new Error(`This type never ends: ${location.path}`)
 
-    const pair = `${before.id} ${after.id} ${location.isInput}`
+    const pair = `${before.id} ${after.id} ${location.isInput} ${location.isInPort}`
     if (seenPairs.has(pair)) {
       // A union without a name, such as `string | undefined`, is shared too, so it is compared again.
       const isUnnamedUnion = before.isUnionType() && before.getAliasSymbol() === undefined
@@ -346,7 +389,7 @@ export const find = (
    * is their `_tag` if they have one, and otherwise their text.
    */
   const compareUnions = (location: Location, before: ReadonlyArray<Type>, after: ReadonlyArray<Type>) => {
-    const labelOf = (type: Type) => show(typeOf(checker.getPropertyOfType(type, "_tag")) ?? type)
+    const labelOf = (type: Type) => show(memberTypeOf(type, "_tag") ?? type)
     // After the loop, these two have the cases that have found no partner.
     const added = after.filter((type) => !before.includes(type))
     const removed: Array<Type> = []
@@ -365,17 +408,23 @@ export const find = (
     // If equally many are left on both sides, assume that these cases have changed, and pair them in order.
     if (removed.length === added.length) return compareByPosition(location, removed, added)
     for (const type of removed) report(location, `can no longer be ${labelOf(type)}`)
+    if (mayWiden(location)) return
     for (const type of added) report(location, `can now also be ${labelOf(type)}`)
   }
 
   /** Compares the members, index signatures and overloads of two object types, which includes functions. */
   const compareObjects = (location: Location, before: Type, after: Type) => {
+    // A state such as `number` is shared with the rest of the API, so it must not be skipped.
+    const state = memberTypeOf(memberTypeOf(before, "~types"), "state")
+    if (state !== undefined && isOurs(state.getSymbol())) machineStates.add(state)
+
     const membersBefore = publicMembersOf(before)
     const membersAfter = publicMembersOf(after)
 
     // The members that the old release has.
     for (const [name, memberBefore] of membersBefore) {
-      const memberLocation = within(location, `.${name}`)
+      const isInPort = location.isInPort || isPortMember(memberBefore)
+      const memberLocation = { ...within(location, `.${name}`), isInPort }
       const memberAfter = membersAfter.get(name)
       if (memberBefore === memberAfter) continue
       if (memberAfter === undefined) {
@@ -415,7 +464,7 @@ export const find = (
     // A parameter reverses the direction: users supply the arguments of our functions, but they receive those
     // of their own callbacks.
     const locationOf = ({ name }: Symbol): Location => ({
-      path: `${location.path}(${name})`,
+      ...within(location, `(${name})`),
       isInput: !location.isInput
     })
     const isUsersCallback = location.isInput
@@ -441,7 +490,12 @@ export const find = (
           parameterAfter
         )
     }
-    compareByPosition(within(location, "<>"), before.getTypeParameters(), after.getTypeParameters())
+    // Users may leave out a new type parameter that has a default.
+    const typeParametersBefore = before.getTypeParameters()
+    const typeParametersAfter = after
+      .getTypeParameters()
+      .filter((parameter, at) => at < typeParametersBefore.length || !hasDefault(parameter))
+    compareByPosition(within(location, "<>"), typeParametersBefore, typeParametersAfter)
     compareByPosition(within(location, "()"), resultTypesOf(before), resultTypesOf(after))
   }
 
@@ -487,7 +541,7 @@ export const find = (
   // The walk
 
   for (const [path, moduleBefore] of modulesBefore) {
-    const location = { path, isInput: false }
+    const location = { path, isInput: false, isInPort: false }
     const moduleAfter = modulesAfter.get(path)
     if (moduleAfter === undefined) {
       report(location, "was removed")

@@ -22,6 +22,8 @@ interface Case {
   /** What has changed, for the test's title. */
   readonly change: string
   readonly code: string
+  /** The folder of the declaration file. Default: "src". The check recognizes a port by its folder. */
+  readonly folder?: "src" | "ports"
 }
 
 /** `report` is a part of the one line that the check must report. */
@@ -97,6 +99,32 @@ const breakingCases: ReadonlyArray<Case & { readonly report: string }> = [
     report: '.A can now also be "c"'
   },
   {
+    change: "a parameter that has lost a case",
+    code: "export const f: (a: 1 | 2 | «3|never») => void",
+    report: ".f(a) can no longer be 3"
+  },
+  {
+    change: "a new case that a user's callback receives",
+    code: "export const f: (listener: (event: 1 | 2«| | 3») => void) => void",
+    report: ".f(listener)(event) can now also be 3"
+  },
+  {
+    change: "a new case in a parameter's type argument",
+    code: "type Listener<E> = (event: E) => void; export const f: (listener: Listener<1 | 2«| | 3»>) => void",
+    report: ".f(listener) has a type argument that can now also be 3"
+  },
+  {
+    change: "a new case of a union that users both supply and receive",
+    code: "type A = 1 | 2«| | 3»; export const f: (a: A) => A",
+    report: ".f() can now also be 3"
+  },
+  {
+    change: "a new case in the parameter of a port's method",
+    code: "export interface Storage { write(batch: { kind: 1 | 2«| | 3» }): void }",
+    folder: "ports",
+    report: ".Storage.write(batch).kind can now also be 3"
+  },
+  {
     change: "a renamed member within a conditional type within a mapped type",
     code: "export type A<T> = { [K in keyof T]: T[K] extends 1 ? { «a|b»: 1 } : never }",
     report: ".A.a was removed"
@@ -148,6 +176,21 @@ const breakingCases: ReadonlyArray<Case & { readonly report: string }> = [
     report: ".c is new and required"
   },
   {
+    change: "a new operand of an intersection that narrows an optional member",
+    code: "export const f: (o: { a?: number }«| & { a?: 1 }») => void",
+    report: ".f(o) has changed from"
+  },
+  {
+    change: "a function's new type parameter without a default",
+    code: "export const f: <T«|, U»>(a: T) => void",
+    report: ".f<> has changed from nothing to U"
+  },
+  {
+    change: "a change in a state machine's exported state",
+    code: "export interface S { «a|b»: 1 }; export const m: { Node: Set<S>; '~types': { state: S } }",
+    report: ".S.a was removed"
+  },
+  {
     change: "a changed type argument",
     code: "export const a: Set<«1|2»>",
     report: ".a has a type argument that has changed from 1 to 2"
@@ -197,12 +240,36 @@ const harmlessCases: ReadonlyArray<Case> = [
     code: "export interface A<T«|, U = 1»> { a: T }"
   },
   {
+    change: "a function's new type parameter with a default",
+    code: "export const f: <T«|, U = 1»>(a: T) => void"
+  },
+  {
+    change: "a new operand of an intersection that has only new optional members",
+    code: "export const f: (o: { a: 1 }«| & { c?: 1 }», p: { a: 1 } &«| { c?: 1 } &» { b: 1 }) => void"
+  },
+  {
     change: "an optional option that now accepts an explicit undefined",
     code: "export const f: (o: { a?: 1 | «never|undefined» }) => void"
   },
   {
     change: "a new optional option and a new optional parameter",
     code: "export const f: (o: { a: 1«|; b?: 1» }«|, more?: 1») => void"
+  },
+  {
+    change: "a parameter and an option that accept one more case",
+    code: "export const f: (a: 1 | 2«| | 3», o: { b?: 1«| | 2» }) => void"
+  },
+  {
+    change: "a parameter that has become a union with its old type",
+    code: "export const f: (a: { b: 1 }«| | string») => void"
+  },
+  {
+    change: "a change within `~types`",
+    code: "export interface A { '~types': { state: «1|2» } }"
+  },
+  {
+    change: "a change in a state machine's unexported state, which its `Node` has as a type argument",
+    code: "interface S { «a|b»: 1 }; export const m: { Node: Set<S>; '~types': { state: S } }"
   },
   {
     change: "a new member of a result",
@@ -234,15 +301,16 @@ const directory = NodeFs.mkdtempSync(`${NodeOs.tmpdir()}/effect-raft-api-`)
 /** Writes the package `test` as it is before or after the changes. */
 const writePackage = (side: "before" | "after") => {
   const folder = `${Declarations.packagesOf(directory, side)}/test`
-  NodeFs.mkdirSync(folder, { recursive: true })
-  const exports = Object.fromEntries(cases.map((_, at) => [`./M${at}`, `./${at}.js`]))
+  for (const name of ["src", "ports"]) NodeFs.mkdirSync(`${folder}/${name}`, { recursive: true })
+  const stemOf = (at: number) => `${cases[at]!.folder ?? "src"}/${at}`
+  const exports = Object.fromEntries(cases.map((_, at) => [`./M${at}`, `./${stemOf(at)}.js`]))
   // Only the old release has these two modules, for the last test.
-  const removed = side === "before" ? { "./Removed": "./0.js", "./unstable": "./0.js" } : {}
+  const removed = side === "before" ? { "./Removed": "./src/0.js", "./unstable": "./src/0.js" } : {}
   NodeFs.writeFileSync(`${folder}/package.json`, JSON.stringify({ exports: { ...exports, ...removed } }))
   for (const [at, { code }] of cases.entries()) {
     const declarations = code.replaceAll(/«(.*?)\|(.*?)»/g, side === "before" ? "$1" : "$2")
     // Without `export {}`, a declaration file would export everything that it declares.
-    NodeFs.writeFileSync(`${folder}/${at}.d.ts`, `${declarations}\nexport {}`)
+    NodeFs.writeFileSync(`${folder}/${stemOf(at)}.d.ts`, `${declarations}\nexport {}`)
   }
 }
 
