@@ -83,7 +83,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a node votes for a candidate whose log is longer but ends in an earlier term",
-    seed: 1310,
+    seed: 1337,
     claim: "the log with the later last term is more up-to-date (paper, 5.4.1)",
     file: "raft/consensus/RaftLog.ts",
     find: "other.lastLogTerm > log.lastTerm ||",
@@ -121,7 +121,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a deposed leader is obeyed",
-    seed: 177,
+    seed: 309,
     claim: "a request with a stale term number is rejected (paper, 5.1)",
     file: "raft/consensus/Transition.ts",
     find: "  if (message.term < state.currentTerm) {",

@@ -37,7 +37,7 @@ export const sessionBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a late duplicate of a command that the client has given up is applied",
-    seed: 537,
+    seed: 727,
     claim: "a command whose sequence number the client has acknowledged is no longer applied (thesis, 6.3)",
     file: "machines/sessions/SessionTable.ts",
     find: "if (sequence < session.acknowledgedBelow) {",
