@@ -1,6 +1,6 @@
 /**
- * The simulation behind `simulation.e2e.test.ts`. Each seed runs a cluster under the simulator's faults, with
- * the real archiver. Its object store is in memory, and its requests fail, hang, are slow and lose replies.
+ * The simulation of the archive. Each seed runs a cluster under the simulator's faults, with the real
+ * archiver. Its object store is in memory, and its requests fail, hang, are slow and lose replies.
  *
  * The object store records a _view_ of itself after every put and delete, so some views show the retention
  * halfway through deleting old objects. After the run, everything that `Archive.list` offers in a view must
@@ -15,7 +15,7 @@ import { makeRng, type Rng } from "@effect-raft/testing/internal/Rng"
 import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
 import * as Simulation from "@effect-raft/testing/internal/simulation/Simulation"
 import { Effect, Stream } from "effect"
-import { expect } from "vitest"
+import assert from "node:assert/strict"
 import * as Archive from "../../src/Archive.ts"
 import * as Catalog from "../../src/internal/Catalog.ts"
 import * as ObjectStore from "../../src/ObjectStore.ts"
@@ -164,11 +164,14 @@ const checkExports = Effect.fnUntraced(function* (
     // Two leaders that upload at the same time have the same log. If the archive took their objects for those
     // of different logs (a fork), it would list two histories.
     const histories = yield* Archive.list(view)
-    expect(histories.length, "overlapping leaders make no fork").toBeLessThanOrEqual(1)
+    assert.ok(histories.length <= 1, "overlapping leaders have made a fork")
 
     const ranges = histories.flatMap((history) => history.ranges)
     const endIndex = ranges.at(-1)?.lastIndex ?? 0
-    expect(endIndex, "the latest restorable index").toBeGreaterThanOrEqual(previousEndIndex)
+    assert.ok(
+      endIndex >= previousEndIndex,
+      `the archive's end has moved from ${previousEndIndex} to ${endIndex}`
+    )
     previousEndIndex = endIndex
 
     // The simulator makes clocks jump. Above a minute of skew, an export may refuse a time, and ask for an
@@ -187,10 +190,7 @@ const checkExports = Effect.fnUntraced(function* (
           (error) => hasLargeSkew && error._tag === "ArchiveError" && error.reason === "InvalidRequest",
           () => exportAndRestore(view, { index: expected.index })
         )
-        expect(restored).toEqual({
-          index: expected.index,
-          digest: expected.digest
-        })
+        assert.deepEqual(restored, { index: expected.index, digest: expected.digest })
         exports += 1
       }
     }
@@ -201,11 +201,10 @@ const checkExports = Effect.fnUntraced(function* (
 /** How long, in simulated time, the archiver may take to catch up once all faults have ended. */
 const maxCatchUpSeconds = 200
 
-/** Runs and checks one seed. Throws if a check fails, and otherwise returns what the run has covered. */
-const runSeed = (seed: number) => {
+export const run = (seed: number, trace: boolean) => {
   const rng = makeRng(`archive/${seed}`)
   const { counts, store, views } = makeRecordingStore()
-  const coverage = { exports: 0, hasGap: false }
+  const coverage = { exports: 0, viewsWithGaps: 0 }
 
   /** What happens to the archiver's requests. `checkAfterRecovery` switches the faults off. */
   let around = injectFaults(rng)
@@ -242,7 +241,7 @@ const runSeed = (seed: number) => {
       const recorded = [...views]
       coverage.exports = yield* checkExports(cluster, recorded, rng)
       const listings = yield* Effect.forEach(recorded, Archive.list)
-      coverage.hasGap = listings.flat().some(({ ranges }) => ranges.length > 1)
+      coverage.viewsWithGaps = listings.flat().filter(({ ranges }) => ranges.length > 1).length
       return undefined
     },
     Effect.provide(layerDigest),
@@ -260,25 +259,8 @@ const runSeed = (seed: number) => {
   const { failure } = Simulation.runApplication(
     { machines: [Chain], workloads: [workload], app },
     plan,
-    {},
+    { trace },
     (cluster) => Effect.succeed(checkAfterRecovery(cluster))
   )
-  if (failure !== undefined) throw new Error(`seed ${seed}: ${failure.message}`, { cause: failure })
-  return { ...coverage, ...counts }
-}
-
-/**
- * Runs the seeds from `first` to `last`, inclusive, and throws at the first failure. Prints and returns
- * totals, which show whether the runs have exported and deleted anything at all.
- */
-export const run = (first: number, last: number) => {
-  const totals = { exports: 0, deletions: 0, runsWithGaps: 0 }
-  for (let seed = first; seed <= last; seed++) {
-    const { deletions, exports, hasGap } = runSeed(seed)
-    totals.exports += exports
-    totals.deletions += deletions
-    if (hasGap) totals.runsWithGaps += 1
-  }
-  process.stdout.write(`Seeds ${first} to ${last}: ${JSON.stringify(totals)}\n`)
-  return totals
+  return { failure, reached: { ...coverage, ...counts } }
 }

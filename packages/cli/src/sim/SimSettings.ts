@@ -62,7 +62,7 @@ export const toOptions = (settings: SimSettings): RunOptions => ({
 })
 
 /** Returns the function with which the simulator makes the nodes' disks. */
-const makeDiskFor =
+export const makeDiskFor =
   (storage: Kind): Faults.MakeDisk =>
   (options) =>
     usesWriteAheadLog(storage, options) ? SimulatedFiles.make(options) : Faults.makeMemoryDisk()

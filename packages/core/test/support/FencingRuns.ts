@@ -1,6 +1,6 @@
 /**
- * Simulated runs that test `Leadership.run`, fencing tokens and live queries under faults, for
- * `leadership-turns.slow.test.ts`. The nodes are real; their clocks, network and disks are simulated.
+ * Simulated runs that test `Leadership.run`, fencing tokens and live queries under faults. The nodes are
+ * real; their clocks, network and disks are simulated.
  *
  * On the leader, a task keeps sending the command `Take` with its fencing token, which is the term of its
  * leadership. Each `Take` that succeeds is a _turn_. In addition, every node has a subscriber to a live query
@@ -53,8 +53,8 @@ class Turns extends StateMachine.Service<Turns>()("test/Turns", {
 
 type TurnCluster = ClusterOf<typeof Turns>
 
-/** Totals over all runs, with which a test checks that the runs have exercised what they are meant to. */
-export interface Seen {
+/** How often a run has reached each situation. */
+type Seen = {
   /** The turns that were applied. */
   turns: number
   /** How often the leader's task was started. */
@@ -156,14 +156,9 @@ const startTasksAndSubscribers =
       })
     })
 
-/** Runs one simulation for each seed, and throws if a property does not hold. */
-export const run = (seeds: { readonly first: number; readonly last: number }): Seen => {
+export const run = (seed: number, trace: boolean) => {
   const seen: Seen = { turns: 0, taskStarts: 0, refusedTokens: 0, answers: 0 }
-  for (let seed = seeds.first; seed <= seeds.last; seed++) {
-    const plan = DrawPlan.draw(String(seed), { durationMillis: 4_000 })
-    const { failure } = Simulation.run(Turns, workload, plan, {}, startTasksAndSubscribers(seen))
-    if (failure !== undefined)
-      throw new Error(`seed ${seed}: ${failure.property}: ${failure.message}`, { cause: failure })
-  }
-  return seen
+  const plan = DrawPlan.draw(String(seed), { durationMillis: 4_000 })
+  const { failure } = Simulation.run(Turns, workload, plan, { trace }, startTasksAndSubscribers(seen))
+  return { failure, reached: seen }
 }

@@ -7,9 +7,9 @@
  * a node stops with `HistoryChanged` or `StateDiverged`, or in which a node's state has not been checked by
  * the end.
  */
-import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
+import * as Struct from "effect/Struct"
 import type { Nodes } from "@effect-raft/testing/internal/cluster/Nodes"
 import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
 import type { Plan, ScheduledFault } from "@effect-raft/testing/internal/simulation/Plan"
@@ -62,15 +62,13 @@ const drawPlan = (seed: number): Plan => {
   return { ...plan, rollsOut: true, faults: [...plan.faults, ...restarts, backup] }
 }
 
-/**
- * Simulates one rollout for each seed, and asserts that none fails. Returns how often the runs have reached
- * each situation that could raise a false alarm, so that a test can check that it has covered them all.
- */
+/** Simulates one rollout, and counts the situations that could raise a false alarm. */
 export const run = (
-  seeds: ReadonlyArray<number>,
-  { machine, workload }: RaftTest.WorkloadFor<StateMachine.Any> = sumWorkload
+  seed: number,
+  trace: boolean,
+  workload: RaftTest.WorkloadFor<StateMachine.Any> = sumWorkload
 ) => {
-  const seen = { recoveries: 0, snapshotsInstalled: 0, backupsRestored: 0, upgrades: 0 }
+  let upgrades = 0
   /**
    * The simulator runs this as a final check, after the cluster has recovered. It only counts, so it returns
    * `undefined`, which means that it has found no error.
@@ -79,22 +77,16 @@ export const run = (
     Effect.sync(() => {
       // Versions start at 0, so the highest version is the number of upgrades.
       const versions = cluster.nodeIds.map((nodeId) => cluster.hosted(nodeId).replica.version())
-      seen.upgrades += Math.max(...versions)
+      upgrades = Math.max(...versions)
       return undefined
     })
 
-  for (const seed of seeds) {
-    // The casts are needed because the type of the caller's state machine is not known here.
-    const { counters, failure } = Simulation.run(
-      machine as typeof Sum,
-      workload as never,
-      drawPlan(seed),
-      {},
-      (cluster) => Effect.succeed(countUpgrades(cluster))
-    )
-    assert.isUndefined(failure?.message, `seed ${seed}`)
-    for (const name of ["recoveries", "snapshotsInstalled", "backupsRestored"] as const)
-      seen[name] += counters[name]
-  }
-  return seen
+  const { counters, failure } = Simulation.runApplication(
+    { machines: [workload.machine], workloads: [workload] },
+    drawPlan(seed),
+    { trace },
+    (cluster) => Effect.succeed(countUpgrades(cluster))
+  )
+  const situations = Struct.pick(counters, ["recoveries", "snapshotsInstalled", "backupsRestored"])
+  return { failure, reached: { ...situations, upgrades } }
 }

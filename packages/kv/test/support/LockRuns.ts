@@ -1,6 +1,6 @@
 /**
  * Runs simulations in which three processes compete for one `Lock`, while the simulator injects its usual
- * faults into the cluster. `locks-simulation.slow.test.ts` uses it.
+ * faults into the cluster.
  *
  * A process is a fiber with a clock of its own, which runs up to 1 % fast or slow. Sometimes it crashes after
  * it has asked for the lock. Sometimes it is _suspended_ while it holds the lock, as by a long pause for
@@ -44,8 +44,8 @@ const suspensionProbability = 0.4
 /** The range of a suspension's length. Most suspensions outlast the lease. */
 const suspensionMillis = [500, 5000] as const
 
-/** How often each event has happened in all runs. A test uses this to check that the runs were not idle. */
-export interface Counts {
+/** How often each event has happened in a run. */
+type Counts = {
   /** A process got the lock. */
   held: number
   crashed: number
@@ -237,21 +237,13 @@ const crash = (counts: Counts) =>
     counts.crashed += 1
   })
 
-/** Runs one simulation for each seed from `first` to `last`, and throws if a property does not hold. */
-export const run = (seeds: { readonly first: number; readonly last: number }): Counts => {
+export const run = (seed: number, trace: boolean) => {
   const counts: Counts = { held: 0, crashed: 0, suspended: 0, written: 0, refused: 0 }
-  for (let seed = seeds.first; seed <= seeds.last; seed++) {
-    const drawn = DrawPlan.draw(String(seed), {
-      durationMillis: 10_000,
-      operationsPerSecond: 5,
-      withDatabase: false
-    })
-    // The drawn plan can let a node's clock drift by more than leases tolerate. Keep only the direction.
-    const driftPerMille = drawn.driftPerMille.map((drift) => Math.sign(drift) * maxDriftPerMille)
-    const plan = { ...drawn, driftPerMille }
-    const { failure } = Simulation.run(KvMachine, workload, plan, {}, startProcesses(counts, plan.seed))
-    if (failure !== undefined)
-      throw new Error(`seed ${seed}: ${failure.property}: ${failure.message}`, { cause: failure })
-  }
-  return counts
+  const bounds = { durationMillis: 10_000, operationsPerSecond: 5, withDatabase: false }
+  const drawn = DrawPlan.draw(String(seed), bounds)
+  // The drawn plan can let a node's clock drift by more than leases tolerate. Keep only the direction.
+  const driftPerMille = drawn.driftPerMille.map((drift) => Math.sign(drift) * maxDriftPerMille)
+  const plan = { ...drawn, driftPerMille }
+  const { failure } = Simulation.run(KvMachine, workload, plan, { trace }, startProcesses(counts, plan.seed))
+  return { failure, reached: counts }
 }

@@ -1,6 +1,5 @@
 /**
- * Seeded simulations of a cluster that the autopilot manages, without an operator. They are run by
- * `autopilot/simulation.e2e.test.ts` and by the hunt for planted bugs in `tests/planted`.
+ * Seeded simulations of a cluster that the autopilot manages, without an operator.
  *
  * The autopilot adds and removes members to match the _declared members_, which it reads from a _member
  * source_. Here the source declares the first few of seven nodes, like the replicas of a StatefulSet, and
@@ -60,11 +59,8 @@ const hasDisaster = (seed: number): boolean => seed % 4 === 2
  */
 const growsFromOne = (seed: number): boolean => seed % 8 === 5
 
-/**
- * How often each situation has occurred, in all runs of this process together. The test requires each of
- * them, because runs in which nothing happens would pass too.
- */
-export const seen = {
+/** Makes the counts of how often each situation has occurred in a run. */
+const makeSeen = () => ({
   /** A new number of declared members was drawn. */
   counts: 0,
   /** The source failed for a while. */
@@ -80,7 +76,7 @@ export const seen = {
   emptiedSoleMembers: 0,
   /** A run ended with the declared members as its voters. */
   recovered: 0
-}
+})
 
 /** The state of one run, which its member source, its nodes, its events and its checks share. */
 interface RunState {
@@ -104,10 +100,10 @@ interface RunState {
   hasGrown: () => boolean
   /** The first violation that this module's checks have found. */
   problem: string | undefined
+  readonly seen: ReturnType<typeof makeSeen>
 }
 
-/** Simulates the run with this seed, and returns the simulator's report. */
-export const run = (seed: number, options: Simulation.RunOptions = {}) => {
+export const run = (seed: number, trace: boolean) => {
   const rng = makeRng(`${seed}/autopilot`)
   const plan = drawPlan(seed, rng)
   const state: RunState = {
@@ -121,9 +117,17 @@ export const run = (seed: number, options: Simulation.RunOptions = {}) => {
     stopping: new Set(),
     onExit: () => undefined,
     hasGrown: () => false,
-    problem: undefined
+    problem: undefined,
+    seen: makeSeen()
   }
+  const { counters, failure } = simulate(state, plan, trace)
+  const { oldDisks, wipedNodesAdded } = counters
+  return { failure, reached: { ...state.seen, oldDisks, wipedNodesAdded } }
+}
 
+/** Runs the plan on nodes that have the autopilot, and returns the simulator's report. */
+const simulate = (state: RunState, plan: Plan, trace: boolean) => {
+  const { seed } = state
   // A node stops after this delay even if the majority needs it, so in a calm run the delay must not expire.
   const maxStopDelay = isCalm(seed) ? "60 seconds" : "3 seconds"
   const autopilot = Autopilot.layer(RaftNode, { source: layerSource(state), maxStopDelay })
@@ -138,7 +142,7 @@ export const run = (seed: number, options: Simulation.RunOptions = {}) => {
     const context = Context.make(CreationGuard, Guard.make(archive))
     const archiver = Layer.effectDiscard(Archiver.start(archive, {}, { isNewCluster: () => false }))
     const archived = { ...application, app: Layer.provide(app, Layer.provide(archiver, layerDigest)) }
-    return Simulation.runApplication(archived, plan, { ...options, context }, alongside)
+    return Simulation.runApplication(archived, plan, { context, trace }, alongside)
   }
   // Without an archive, an empty node that is its own only member first listens for members of an existing
   // cluster. A real node does so at its very first start too, but it listens for longer than a run lasts. So
@@ -147,10 +151,10 @@ export const run = (seed: number, options: Simulation.RunOptions = {}) => {
   const context = Context.make(CreationGuard, (owner, report) => {
     const hasGrownFromOne = plan.size === 1 && state.hasGrown()
     if (!hasGrownFromOne) return Effect.void
-    seen.emptiedSoleMembers += 1
+    state.seen.emptiedSoleMembers += 1
     return listenForMembers(owner, report)
   })
-  return Simulation.runApplication(application, plan, { ...options, context }, alongside)
+  return Simulation.runApplication(application, plan, { context, trace }, alongside)
 }
 
 /** Draws the simulator's plan: the size of the cluster, its network, and the faults. */
@@ -232,9 +236,9 @@ const layerProcess = (state: RunState) =>
           state.stopping.add(nodeId)
           state.steady.delete(nodeId)
           yield* autopilot.prepareStop()
-          seen.stops += 1
+          state.seen.stops += 1
           const delayMillis = (yield* Clock.currentTimeMillis) - beganMillis
-          if (delayMillis > 500) seen.delayedStops += 1
+          if (delayMillis > 500) state.seen.delayedStops += 1
           state.alive.delete(nodeId)
           state.onExit(nodeId)
         })
@@ -273,7 +277,7 @@ const startEventsAndChecks = Effect.fnUntraced(function* (state: RunState, clust
         }
       )
     )
-    seen.recovered += 1
+    state.seen.recovered += 1
     // The simulator stops all nodes at the end of the run, which is no violation.
     state.onExit = () => undefined
     return state.problem
@@ -363,7 +367,7 @@ const evict = (state: RunState, cluster: Nodes, nodeId: string, downMillis: numb
 /** Declares a random number of members, starts those nodes, and stops the others. */
 const scale = (state: RunState, cluster: Nodes) =>
   Effect.suspend(() => {
-    seen.counts += 1
+    state.seen.counts += 1
     // With fewer than three voters, any stop would cost the majority.
     const minCount = isCalm(state.seed) ? 3 : 1
     state.declaredCount = state.rng.within([minCount, nodeIds.length])
@@ -393,7 +397,7 @@ const evictSome = (state: RunState, cluster: Nodes) =>
 /** Makes every read of the source fail for a while. */
 const failSource = (state: RunState) =>
   Effect.suspend(() => {
-    seen.unreadable += 1
+    state.seen.unreadable += 1
     state.isSourceReadable = false
     return Effect.map(Effect.sleep(state.rng.within([100, 3_000])), () => {
       state.isSourceReadable = true
@@ -410,7 +414,7 @@ const failSource = (state: RunState) =>
 const omitMembers = (state: RunState, cluster: Nodes) =>
   Effect.suspend(() => {
     state.omitted = nodeIds.slice(1).filter(() => state.rng.happens(0.8))
-    if (state.omitted.some((id) => state.steady.has(id))) seen.shortAnswers += 1
+    if (state.omitted.some((id) => state.steady.has(id))) state.seen.shortAnswers += 1
     cluster.testbed.trace.note("fault", `the source leaves out ${state.omitted.join(", ")}`)
     return Effect.map(Effect.sleep(state.rng.within([500, 4_000])), () => {
       state.omitted = []
@@ -439,7 +443,7 @@ const loseAllDisks = (state: RunState, cluster: Nodes, archive: Archive) =>
         })
       ).pipe(Effect.andThen(startAll(cluster)))
 
-    seen.disasters += 1
+    state.seen.disasters += 1
     yield* restartWith(emptyDisks)
     if (state.rng.happens(0.5)) yield* Effect.andThen(Effect.sleep(2_000), restartWith(originalDisks))
   })

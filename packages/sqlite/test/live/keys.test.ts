@@ -8,22 +8,9 @@
  * function that tells whether it has been outdated since. `execute` and `apply` run a command.
  */
 import { describe, expect, it, vi } from "@effect/vitest"
-import { includesSlow, scaled } from "../../../../tools/vitest/Scale.ts"
 import { maxReportedRows, maxTopics } from "../../src/internal/live/ReadTracker.ts"
 import { inMemory } from "../../src/internal/sql/Database.ts"
 import { apply, execute, watch } from "../support/Commands.ts"
-import * as KeyRuns from "../support/KeyRuns.ts"
-
-if (includesSlow)
-  it("with random schemas, queries and writes, no answer is stale, and subscribers do not change the digest", () => {
-    // `runSeeds` throws at a stale answer, or if a node with subscribers has another digest than one without.
-    const runs = scaled(24, 4)
-    const { changed, spared } = KeyRuns.runSeeds(runs)
-    // The random cases must not be trivial: many answers have `changed`, and many queries were `spared` from
-    // running again although their table was written.
-    expect(changed).toBeGreaterThan(20 * runs)
-    expect(spared).toBeGreaterThan(20 * runs)
-  })
 
 /** In each table, row 1 belongs to team 1, and row 2 to team 2. `n` is a column that no index has. */
 const schema = `

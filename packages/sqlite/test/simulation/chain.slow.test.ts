@@ -1,23 +1,14 @@
 /**
  * A SQL machine's handler need not be deterministic: only the leader runs it, and the log gets the statements
- * with which it writes. These tests check that in the simulator with `Chain`, a state machine whose commands
+ * with which it writes. This test checks that in the simulator with `Chain`, a state machine whose commands
  * each append a _link_, a row with a random token and the token before it. The links thus show in which order
  * the commands have taken effect.
  */
 import { simulateSeed } from "@effect-raft/testing/unstable"
 import { assert, it } from "@effect/vitest"
-import { scaled } from "../../../../tools/vitest/Scale.ts"
 import { Chain } from "../support/simulation/Chain.ts"
-import * as ChainRuns from "../support/simulation/ChainRuns.ts"
 import * as ChainWorkload from "../support/simulation/ChainWorkload.ts"
 import * as TestStopwatch from "../../../../tests/support/TestStopwatch.ts"
-
-it("nondeterministic handlers are linearizable under faults, while releases are rolled out and back", () => {
-  // This throws at the first seed that fails a check.
-  const reached = ChainRuns.runSeeds(scaled(30))
-  // The seeds must have reached each situation that matters, such as the rollback of a release.
-  for (const [situation, count] of Object.entries(reached)) assert.isAbove(count, 0, situation)
-})
 
 it("RaftTest simulates a SQL machine whose handler reads the clock and random numbers", () => {
   const { links, workload } = ChainWorkload.make()

@@ -1,5 +1,5 @@
 /**
- * A random test of how live queries are invalidated, for `live/keys.test.ts`.
+ * A random test of how live queries are invalidated.
  *
  * A live query runs again only if a write touches what it has read. For a search by an index, that is decided
  * by _keys_: the normalized values that the query has searched for and that the write has changed (see
@@ -13,9 +13,9 @@
  * - At the end both databases have the same digest, so tracking the queries has not changed the state.
  */
 import { CommandDefect } from "@effect-raft/core/StateMachine"
-import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Random from "effect/Random"
+import assert from "node:assert/strict"
 import { inspect, isDeepStrictEqual } from "node:util"
 import { type Database, inMemory } from "../../src/internal/sql/Database.ts"
 import * as Digest from "../../src/internal/sql/Digest.ts"
@@ -250,8 +250,8 @@ const writesPerSeed = 60
 const violatesForeignKey = (database: Database): boolean =>
   database.db.prepare("PRAGMA foreign_key_check").get() !== undefined
 
-/** Counts that show whether the runs have tested anything. */
-interface Totals {
+/** Counts that show whether a run has tested anything. */
+type Reached = {
   /** How often an invalidated query has had a new answer. */
   changed: number
   /**
@@ -261,8 +261,9 @@ interface Totals {
   spared: number
 }
 
-/** Runs one seed, and adds to `totals`. */
-const runSeed = (seed: number, totals: Totals): void => {
+/** Throws at the first stale answer, or if the digests differ. */
+export const run = (seed: number) => {
+  const reached: Reached = { changed: 0, spared: 0 }
   const { expand, makeStatement, schema } = makeGenerator(seed)
   const leader = inMemory([schema])
   const follower = inMemory([schema])
@@ -291,23 +292,17 @@ const runSeed = (seed: number, totals: Totals): void => {
     for (const [at, { answer, isOutdated, query }] of subscribers.entries()) {
       if (isOutdated()) {
         subscribers[at] = subscribe(follower, query)
-        if (!isDeepStrictEqual(answer, subscribers[at].answer)) totals.changed += 1
+        if (!isDeepStrictEqual(answer, subscribers[at].answer)) reached.changed += 1
         continue
       }
       if (!isDeepStrictEqual(answer, ask(follower, query)))
         assert.fail(`a stale answer: ${inspect({ seed, index, schema, query, write, answer })}`)
       const namesP = /\bp\b/.test(query.text)
-      if (hasChangedP && namesP) totals.spared += 1
+      if (hasChangedP && namesP) reached.spared += 1
     }
   }
 
   assert.strictEqual(Digest.compute(follower.db), Digest.compute(leader.db), `the digest of seed ${seed}`)
   for (const database of databases) database.db.close()
-}
-
-/** Runs the first `count` seeds. Throws at the first stale answer, or if the digests of a seed differ. */
-export const runSeeds = (count: number): Totals => {
-  const totals = { changed: 0, spared: 0 }
-  for (let seed = 0; seed < count; seed++) runSeed(seed, totals)
-  return totals
+  return { failure: undefined, reached }
 }

@@ -3,6 +3,9 @@
  * files, which can lose what was not flushed when their node crashes.
  */
 import { RaftTest } from "@effect-raft/testing"
+import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
+import * as Simulation from "@effect-raft/testing/internal/simulation/Simulation"
+import * as Struct from "effect/Struct"
 import { app, Ledger, machines, Shop, Visitors } from "./Shop.ts"
 import * as TestStopwatch from "../../../../tests/support/TestStopwatch.ts"
 
@@ -27,27 +30,21 @@ const workloads = [
   })
 ]
 
-/**
- * The simulator's counters that must be above 0 after all runs, or the runs have missed what they are meant
- * to test. `Coverage.ts` in `@effect-raft/testing` explains them.
- */
-export const situations = [
-  "timersFired",
-  "jobsDone",
-  "statesRolledBack",
-  "replays",
-  "mixedSnapshotsInstalled",
-  "backupsRestored"
-] as const
-
-/** Runs the simulation. SQL statements take no time in it, so a slow host can't change a run. */
-export const simulate = (
-  options: Pick<RaftTest.SimulateOptions<typeof machines>, "onRun" | "runs" | "seed">
-) =>
-  RaftTest.simulate(machines, workloads, {
-    app,
-    withDatabase: true,
-    duration: "8 seconds",
-    operationsPerSecond: 30,
-    ...options
-  }).pipe(TestStopwatch.provide)
+export const run = (seed: number, trace: boolean) => {
+  const bounds = { withDatabase: true, durationMillis: 8_000, operationsPerSecond: 30 }
+  const drawn = DrawPlan.draw(String(seed), bounds)
+  // A storm of calls would start so many jobs that the run might never end.
+  const plan = { ...drawn, faults: drawn.faults.filter(({ fault }) => fault._tag !== "Storm") }
+  const { counters, failure } = TestStopwatch.whileStopped(() =>
+    Simulation.runApplication({ machines, workloads, app }, plan, { checksHandlers: true, trace })
+  )
+  const reached = Struct.pick(counters, [
+    "timersFired",
+    "jobsDone",
+    "statesRolledBack",
+    "replays",
+    "mixedSnapshotsInstalled",
+    "backupsRestored"
+  ])
+  return { failure, reached }
+}

@@ -3,13 +3,12 @@
  * keeps its state on disk, together with its _position_ in the log. An engine applies commands, flushes,
  * _exports_ a copy of its state for a follower that is far behind, and _installs_ such a copy.
  *
- * The engine here is `TextEngine`, which appends to texts on a simulated disk. The simulation must pass it,
- * and must fail when a test switches on a bug that only a crash or a copy reveals.
+ * The engine here is `TextEngine`, which appends to texts on a simulated disk. The simulation must fail when
+ * a test switches on a bug that only a crash or a copy reveals. `OnDiskRuns.ts` runs it without a bug.
  */
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
-import { scaled } from "../../../../tools/vitest/Scale.ts"
 import * as RaftTest from "../../src/RaftTest.ts"
 import * as TextEngine from "../support/TextEngine.ts"
 
@@ -23,34 +22,6 @@ const failureOf = (simulation: Effect.Effect<RaftTest.Summary>) =>
   Effect.map(Effect.catchDefect(simulation, Effect.succeed), (result) =>
     result instanceof RaftTest.SimulationFailed ? result : assert.fail(`it has not failed: ${String(result)}`)
   )
-
-it.effect(
-  "a correct engine passes, although nodes crash while it applies, flushes, exports and installs",
-  () =>
-    Effect.gen(function* () {
-      // Never fewer than 30 runs, so that the rare events below occur even at a small test scale.
-      const runs = Math.max(30, scaled(30))
-      const { counters, operations } = yield* RaftTest.simulateOnDisk(TextEngine.layer(), service, workload, {
-        duration: "8 seconds",
-        runs
-      })
-
-      // The simulation has passed. That means something only if the clients have got work done, and the runs
-      // have reached the paths that matter.
-      const operationsWithKnownOutcome = operations - counters.unknownOutcomes
-      assert.isAbove(operationsWithKnownOutcome / runs, 30)
-      for (const name of [
-        "snapshotsTaken",
-        "statesCopied",
-        "statesInstalled",
-        "pagesRead",
-        "wipedDisks"
-      ] as const)
-        assert.isAbove(counters[name], 0, name)
-      for (const name of ["crashesInApply", "crashesInFlush", "crashesInExport", "crashesInInstall"] as const)
-        assert.isAtLeast(counters[name], 3, name)
-    })
-)
 
 // A failure's message begins with its kind. `Divergence` means that nodes have different states, `History`
 // that the clients' results are wrong, and `InvalidOptions` that a node has refused to start on its database.

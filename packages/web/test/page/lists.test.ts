@@ -5,7 +5,7 @@
  * To load a page, the list first sends a _probe_, a query for the next `limit` rows. The probe's last row
  * says where the page ends. The list then replaces the probe with a live query for that _range_: the rows
  * `after` one cursor, up to and including the cursor `through`. So each row is in exactly one range, whatever
- * is inserted or deleted. `simulation.slow.test.ts` checks that under faults.
+ * is inserted or deleted. `pnpm seeds pages` checks that under faults.
  *
  * The client is real, and time is virtual. The test plays the server through `socket()`, the latest
  * `ScriptedSocket`. `seen` has a text for each value of the list (see `describeList`), or "loading", or an

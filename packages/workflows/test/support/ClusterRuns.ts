@@ -1,14 +1,13 @@
 /**
- * The simulation behind `simulation.slow.test.ts`. It adds three runners of Effect's cluster to a simulated
- * Raft cluster, whose nodes and network have faults. Everything runs in virtual time, and follows from a
- * seed.
+ * The simulation of Effect's cluster. It adds three runners to a simulated Raft cluster, whose nodes and
+ * network have faults. Everything runs in virtual time, and follows from a seed.
  *
  * Each runner is a series of _processes_. A process hosts singletons, calls an entity and starts workflows,
  * until it leaves or crashes, and the next one starts. Its clock runs up to 1 % fast or slow. Some processes
  * are _suspended_ for a while: their timers stop, and continue later, although other runners may have taken
  * over their shards by then. With an even seed, the message storage is full after a few messages.
  *
- * {@link run} throws if one of these properties does not hold:
+ * A run fails if one of these properties does not hold:
  *
  * - A singleton runs in one process at a time. But a process that has crashed or was suspended may still be
  *   running its singletons when another one starts them.
@@ -58,8 +57,8 @@ const shardingConfig = {
   sendRetryInterval: 100
 }
 
-/** Counts of what happened in all runs. The test uses them to see that the runs have exercised something. */
-export interface Seen {
+/** Counts of what has happened in a run. */
+type Seen = {
   /** Processes that have started. */
   started: number
   /** Processes that have crashed, apart from those that were still running at the end. */
@@ -138,30 +137,23 @@ class Checker {
   }
 }
 
-/** Runs one simulation for each seed, and throws if a property does not hold. */
-export const run = (seeds: { readonly first: number; readonly last: number }): Seen => {
+export const run = (seed: number, trace: boolean) => {
   const seen: Seen = { started: 0, crashed: 0, suspended: 0, answered: 0, repeated: 0, ended: 0, refused: 0 }
-  for (let seed = seeds.first; seed <= seeds.last; seed++) {
-    const drawn = DrawPlan.draw(String(seed), { durationMillis: 15_000, operationsPerSecond: 1, clients: 1 })
-    // Each node's clock that drifts at all does so by the most that the locks tolerate.
-    const driftPerMille = drawn.driftPerMille.map((drift) => Math.sign(drift) * maxDriftPerMille)
-    const plan = { ...drawn, driftPerMille }
-    const storageOptions: Options = seed % 2 === 0 ? { maxBytes: "8 KiB" } : {}
-    const { failure } = Simulation.run(
-      ClusterMachine,
-      // The simulation needs a workload for its own client. This command is harmless, because no runner has
-      // such an address.
-      {
-        next: ({ client, count }) => ({ _tag: "ReleaseAllShards", address: `client ${client} ${count}` })
-      },
-      plan,
-      {},
-      (cluster) => startRunners(cluster, plan.seed, storageOptions, seen)
-    )
-    if (failure !== undefined)
-      throw new Error(`seed ${seed}: ${failure.property}: ${failure.message}`, { cause: failure })
-  }
-  return seen
+  const drawn = DrawPlan.draw(String(seed), { durationMillis: 15_000, operationsPerSecond: 1, clients: 1 })
+  // Each node's clock that drifts at all does so by the most that the locks tolerate.
+  const driftPerMille = drawn.driftPerMille.map((drift) => Math.sign(drift) * maxDriftPerMille)
+  const plan = { ...drawn, driftPerMille }
+  const storageOptions: Options = seed % 2 === 0 ? { maxBytes: "8 KiB" } : {}
+  const { failure } = Simulation.run(
+    ClusterMachine,
+    // The simulation needs a workload for its own client. This command is harmless, because no runner has
+    // such an address.
+    { next: ({ client, count }) => ({ _tag: "ReleaseAllShards", address: `client ${client} ${count}` }) },
+    plan,
+    { trace },
+    (cluster) => startRunners(cluster, plan.seed, storageOptions, seen)
+  )
+  return { failure, reached: seen }
 }
 
 // --- the application ------------------------------------------------------------------------------------

@@ -16,10 +16,8 @@ import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
 import * as LogCapture from "../../../../../tests/support/LogCapture.ts"
-import { includesSlow, scaled } from "../../../../../tools/vitest/Scale.ts"
 import type { NodeId } from "../../../src/Identity.ts"
 import { Orders } from "../../support/Orders.ts"
-import * as WrongClockRuns from "../../support/WrongClockRuns.ts"
 
 const dayMillis = 86_400_000
 const yearMillis = 365 * dayMillis
@@ -203,8 +201,3 @@ describe("when all clocks jump ahead together", () => {
     })
   )
 })
-
-// `WrongClockRuns.run` simulates one cluster for each seed from `first` to `last`, and throws if one fails.
-if (includesSlow)
-  it("simulated clusters with wrong clocks stay safe and elect a leader", () =>
-    WrongClockRuns.run({ first: 1, last: scaled(10) }))

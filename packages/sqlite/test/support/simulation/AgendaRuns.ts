@@ -167,12 +167,8 @@ const drawPlan = (seed: number): Plan => {
   }
 }
 
-/**
- * Runs one seed, in SQL for every fifth seed and otherwise in memory. Returns the simulator's report, which
- * has the failure if there is one. `reached` adds how often the run got into each situation (see
- * `Seeds.ts`).
- */
-export const run = (seed: number, trace = false) => {
+/** Runs one seed, in SQL for every fifth seed and otherwise in memory. */
+export const run = (seed: number, trace: boolean) => {
   /** The events of all applied commands, in their order. */
   const events: Array<Event> = []
   const attempts: Array<Attempt> = []
@@ -259,5 +255,5 @@ export const run = (seed: number, trace = false) => {
     snapshotsInstalled,
     backupsRestored
   }
-  return { ...report, reached }
+  return { failure: report.failure, reached }
 }

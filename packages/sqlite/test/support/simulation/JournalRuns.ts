@@ -25,7 +25,6 @@ import * as Schedule from "effect/Schedule"
 import * as Stream from "effect/Stream"
 import { type Attempt, check, type Request } from "./JournalModel.ts"
 import { InMemory, InSql, operatorId, toOwner } from "./Journals.ts"
-import * as Seeds from "./Seeds.ts"
 import * as TestStopwatch from "../../../../../tests/support/TestStopwatch.ts"
 
 const machines = { "in memory": InMemory, "in SQL": InSql }
@@ -212,11 +211,7 @@ const countSituations = (histories: ReadonlyArray<ReadonlyArray<Attempt>>) => {
   }
 }
 
-/**
- * Runs a plan. Returns the simulator's report, which has the failure if there is one. `reached` adds how
- * often the run got into each situation (see `Seeds.ts`).
- */
-export const run = (kind: Kind, plan: Plan, trace = false) => {
+const run = (kind: Kind, plan: Plan, trace: boolean) => {
   /** The attempts of each journal that `checkJournals` has got to. */
   const histories: Array<ReadonlyArray<Attempt>> = []
 
@@ -281,7 +276,7 @@ export const run = (kind: Kind, plan: Plan, trace = false) => {
     truncations,
     snapshotsInstalled
   }
-  return { ...report, reached }
+  return { failure: report.failure, reached }
 }
 
 /**
@@ -289,7 +284,7 @@ export const run = (kind: Kind, plan: Plan, trace = false) => {
  * through, so only every fourth seed keeps the plan as it was drawn. The others get three nodes with fast
  * links and disks, and fewer faults.
  */
-export const drawPlan = (seed: number): Plan => {
+const drawPlan = (seed: number): Plan => {
   const bounds = { durationMillis: 5_000, clients: 8, operationsPerSecond: 80 }
   if (seed % 4 === 0) return DrawPlan.draw(`callers ${seed}`, bounds)
   const plan = DrawPlan.draw(`callers ${seed}`, { ...bounds, size: 3, withDatabase: seed % 2 === 0 })
@@ -311,5 +306,5 @@ export const drawPlan = (seed: number): Plan => {
   }
 }
 
-export const runSeeds = (kind: Kind, runs: number) =>
-  Seeds.runSeeds(runs, (seed, trace) => run(kind, drawPlan(seed), trace))
+export const runInMemory = (seed: number, trace: boolean) => run("in memory", drawPlan(seed), trace)
+export const runInSql = (seed: number, trace: boolean) => run("in SQL", drawPlan(seed), trace)

@@ -231,11 +231,7 @@ const drawPlan = (seed: number): Plan => {
   )
 }
 
-/**
- * Runs one seed. Returns the simulator's report, which has the failure if there is one. `reached` adds how
- * often the run got into each situation (see `Seeds.ts`).
- */
-export const run = (seed: number, trace = false) => {
+export const run = (seed: number, trace: boolean) => {
   const seen = makeObservations()
   /** Stays empty unless the cluster recovers. */
   let rows: ReadonlyArray<Row> = []
@@ -277,5 +273,5 @@ export const run = (seed: number, trace = false) => {
     jobsCancelled: countRows("cancelled"),
     chargesStarted: seen.starts.filter(({ name }) => name === "Charge").length
   }
-  return { ...report, reached }
+  return { failure: report.failure, reached }
 }

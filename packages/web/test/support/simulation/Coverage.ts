@@ -1,7 +1,6 @@
 /**
- * Counts the situations that the simulated runs of pages have reached (see `Run.ts`). A check passes
- * trivially if its situation never occurs, so `simulation.slow.test.ts` requires each of these to occur in at
- * least one run.
+ * Counts the situations that a simulated run of pages has reached (see `Run.ts`). A check passes trivially if
+ * its situation never occurs, so the CI gate requires each of these to occur in at least one run.
  */
 
 const situations = [
@@ -50,14 +49,9 @@ const situations = [
 export type Situation = (typeof situations)[number]
 
 export class Coverage {
-  readonly counts = new Map<Situation, number>()
+  readonly counts: Record<string, number> = Object.fromEntries(situations.map((situation) => [situation, 0]))
 
   count(situation: Situation): void {
-    this.counts.set(situation, (this.counts.get(situation) ?? 0) + 1)
-  }
-
-  /** The situations that have not occurred. */
-  listMissing(): ReadonlyArray<Situation> {
-    return situations.filter((situation) => !this.counts.has(situation))
+    this.counts[situation]! += 1
   }
 }

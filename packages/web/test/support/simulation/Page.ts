@@ -161,7 +161,9 @@ export const open = Effect.fnUntraced(function* ({ coverage, name, nextId, rng, 
   const mount = (query: Query): void => {
     if (mounted.size > 0) coverage.count("a query that joins others")
     const atom = atomOf(query)
-    mounted.set(query, { atom, unmount: registry.subscribe(atom, () => observe()) })
+    // Disposing of the registry still calls its listeners, but the atoms can no longer be read then.
+    const onChange = () => (isClosed ? undefined : observe())
+    mounted.set(query, { atom, unmount: registry.subscribe(atom, onChange) })
     observe()
   }
 

@@ -1,7 +1,7 @@
 /**
- * One run of the simulation of pages, for `page/simulation.slow.test.ts`. The pages, the web servers and the
- * nodes run their real code. The network, the disks, the clock and the browser are simulated, so a run
- * depends only on its seed and on the kind of state machine.
+ * One run of the simulation of pages. The pages, the web servers and the nodes run their real code. The
+ * network, the disks, the clock and the browser are simulated, so a run depends only on its seed and on the
+ * kind of state machine.
  *
  * 1. Pages (`Page.ts`) post to rooms and change their live queries. Meanwhile an _operator_ sets and clears
  *    flags, which close rooms, ban users and so on (`Rooms.ts`), and `Faults.ts` disturbs the servers
@@ -17,7 +17,7 @@ import { makeRng, type Rng } from "@effect-raft/testing/internal/Rng"
 import { Effect, Fiber, Logger, Random, Schedule } from "effect"
 import * as TestStopwatch from "../../../../../tests/support/TestStopwatch.ts"
 import { makeUuid } from "../../../src/internal/page/Commands.ts"
-import type { Coverage } from "./Coverage.ts"
+import { Coverage } from "./Coverage.ts"
 import * as Faults from "./Faults.ts"
 import * as Model from "./Model.ts"
 import * as Page from "./Page.ts"
@@ -219,14 +219,20 @@ const simulate = Effect.fnUntraced(function* (
 })
 
 /**
- * Runs the simulation without logging, and adds the situations that occur to `coverage`. Rejects if a check
- * fails. Returns the observations of the pages that stay open, so that a test can compare two runs.
+ * Runs the simulation without logging, and rejects if a check fails. The result includes the observations of
+ * the pages that stay open, so that a test can compare two runs.
  */
-export const run = (kind: Rooms.Kind, seed: number, coverage: Coverage) =>
-  VirtualBrowser.run(`${seed}`, (spend) =>
+const run = async (kind: Rooms.Kind, seed: number) => {
+  const coverage = new Coverage()
+  const observations = await VirtualBrowser.run(`${seed}`, (spend) =>
     simulate(kind, `${kind} ${seed}`, coverage, spend).pipe(
       Effect.scoped,
       Random.withSeed(seed),
       Effect.provideService(Logger.CurrentLoggers, new Set())
     )
   )
+  return { failure: undefined, reached: coverage.counts, observations }
+}
+
+export const runInMemory = (seed: number) => run("in memory", seed)
+export const runInSql = (seed: number) => run("in SQL", seed)

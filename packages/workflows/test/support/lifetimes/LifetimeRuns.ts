@@ -46,14 +46,17 @@ const within = "30 seconds"
 /** How long the workflows may take to end after the last fault. A chain of long jobs takes many minutes. */
 const maxFinishMillis = 15 * 60_000
 
-export interface Report {
-  /** The first rule that was broken. Its message ends with the history. */
-  readonly failure: { readonly property: string; readonly message: string } | undefined
-  /** What has happened in the run, such as "expiry". */
-  readonly seen: ReadonlySet<string>
-}
+/** The rules would also hold if nothing had happened, so a run reports which of these have occurred. */
+const situations = [
+  ...["own child", "shared child", "detached child", "nested child", "child restarted in place"],
+  ...["approval", "job", "retry", "retry from the start", "interrupt", "delete", "delete with force"],
+  ...["expiry", "start of a deleted key", "deleted key used again", "result for a deleted workflow"],
+  ...["kill", "stop", "step repeated after a fault"],
+  ...["restart right after an interrupt", "restart while an interrupt is handled"]
+]
 
-export const run = async (seed: number): Promise<Report> => {
+/** The failure of a run is the first rule that was broken. Its message ends with the history. */
+export const run = async (seed: number) => {
   const rng = makeRng(`lifetimes ${seed}`)
   let serial = 0
   const world: Application.World = {
@@ -77,11 +80,12 @@ export const run = async (seed: number): Promise<Report> => {
   // The oracle comes first, because a broken rule is often the cause of a later hang.
   const checked = Effect.runSyncExit(Effect.sync(() => Oracle.check(world.history, (what) => seen.add(what))))
   const outcome = Exit.isFailure(checked) ? checked : exit
-  if (Exit.isSuccess(outcome)) return { failure: undefined, seen }
+  const reached = Object.fromEntries(situations.map((situation) => [situation, Number(seen.has(situation))]))
+  if (Exit.isSuccess(outcome)) return { failure: undefined, reached }
   const error = Cause.squash(outcome.cause)
   const property = error instanceof Oracle.Violation ? error.property : "Cluster"
-  const message = `seed ${seed}: ${String(error)}\n${History.format(world.history)}`
-  return { failure: { property, message }, seen }
+  const message = `${String(error)}\n${History.format(world.history)}`
+  return { failure: { property, message }, reached }
 }
 
 const perform = Effect.fnUntraced(function* (world: Application.World, seed: string, seen: Set<string>) {

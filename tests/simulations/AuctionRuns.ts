@@ -6,11 +6,8 @@
  * enforced.
  */
 import * as RaftTest from "@effect-raft/testing/RaftTest"
-import { assert, it } from "@effect/vitest"
-import * as Array from "effect/Array"
 import * as Duration from "effect/Duration"
 import * as RolloutRuns from "../../packages/core/test/support/RolloutRuns.ts"
-import { scaled } from "../../tools/vitest/Scale.ts"
 import { Auctions } from "../../examples/auction/Auctions.ts"
 import { Bid, LotId } from "../../examples/auction/domain.ts"
 
@@ -19,8 +16,8 @@ const requestsPerLot = 15
 /** This many of a client's first requests for a lot try to open it. */
 const opensPerLot = 2
 
-it("in a rolling upgrade of the auction house with crashes and snapshots, all nodes agree, and no ban is lost", () => {
-  // The kinds of answer that bids have got, in all runs together.
+export const run = (seed: number, trace: boolean) => {
+  /** The kinds of answer that bids have got. */
   const answers = new Set<string>()
   const workload = RaftTest.workload(Auctions, {
     // `count` is the number of requests that this client has already sent.
@@ -53,11 +50,9 @@ it("in a rolling upgrade of the auction house with crashes and snapshots, all no
     }
   })
 
-  const seeds = Array.range(1, scaled(20, 5))
-  const coverage = RolloutRuns.run(seeds, workload)
-
-  // The runs must have included recoveries, installed snapshots, restored backups and upgrades, and bids with
-  // each of these answers.
-  for (const [situation, count] of Object.entries(coverage)) assert.isAbove(count, 0, situation)
-  assert.includeMembers([...answers], ["Accepted", "TooLow", "Banned"])
-})
+  const { failure, reached } = RolloutRuns.run(seed, trace, workload)
+  const bids = ["Accepted", "TooLow", "Banned"].map(
+    (answer) => [answer, Number(answers.has(answer))] as const
+  )
+  return { failure, reached: { ...reached, ...Object.fromEntries(bids) } }
+}

@@ -9,13 +9,11 @@
  */
 import { NodeId } from "@effect-raft/core/Identity"
 import * as StateMachine from "@effect-raft/core/StateMachine"
-import { assert, it } from "@effect/vitest"
 import * as Schema from "effect/Schema"
 import { makeRng } from "../../src/internal/Rng.ts"
 import * as DrawPlan from "../../src/internal/simulation/DrawPlan.ts"
 import type { Fault, Plan, ScheduledFault } from "../../src/internal/simulation/Plan.ts"
 import * as Simulation from "../../src/internal/simulation/Simulation.ts"
-import { scaled } from "../../../../tools/vitest/Scale.ts"
 
 /** A single text that clients set and read. */
 class Register extends StateMachine.Service<Register>()("test/Register", {
@@ -84,22 +82,15 @@ const drawPlan = (seed: string): Plan => {
 /** A workload returns a function of the state to ask for a linearizable read. */
 const readText = (text: string) => text
 
-it("a cluster stays safe and recovers while all of its voters are replaced at once", () => {
-  const runs = scaled(8)
-  let jointChanges = 0
-  for (let seed = 1; seed <= runs; seed++) {
-    const { counters, failure } = Simulation.run(
-      Register,
-      {
-        next: ({ client, count, rng }) =>
-          rng.happens(0.4) ? readText : { _tag: "Set", text: `${client}.${count}` }
-      },
-      drawPlan(`joint ${seed}`)
-    )
-    assert.isUndefined(failure, `seed ${seed}`)
-    jointChanges += counters.jointChanges
-  }
-  // A fault may abort a change. But if hardly any got past the joint configuration, the runs would prove
-  // nothing, so require one for each run on average.
-  assert.isAtLeast(jointChanges, runs)
-})
+export const run = (seed: number, trace: boolean) => {
+  const { counters, failure } = Simulation.run(
+    Register,
+    {
+      next: ({ client, count, rng }) =>
+        rng.happens(0.4) ? readText : { _tag: "Set", text: `${client}.${count}` }
+    },
+    drawPlan(`joint ${seed}`),
+    { trace }
+  )
+  return { failure, reached: { jointChanges: counters.jointChanges } }
+}

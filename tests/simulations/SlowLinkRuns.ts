@@ -1,14 +1,13 @@
 /**
  * Simulated runs in which large commands on slow links keep a leader in office after it has been replaced.
- * Such a leader must not answer reads. The hunt uses these runs for the bugs of `SlowLinkBugs.ts`, and
- * `simulate-slow-links.slow.test.ts` checks that they pass without a bug.
+ * Such a leader must not answer reads.
  */
 import { makeRng } from "@effect-raft/testing/Faults"
 import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
 import type { Plan, ScheduledFault } from "@effect-raft/testing/internal/simulation/Plan"
 import * as Simulation from "@effect-raft/testing/internal/simulation/Simulation"
-import { Shelf } from "./Shelf.ts"
-import { workload } from "./ShelfWorkload.ts"
+import { Shelf } from "../planted/Shelf.ts"
+import { workload } from "../planted/ShelfWorkload.ts"
 
 const durationMillis = 5_000
 
@@ -22,7 +21,7 @@ const largeCommandBytes = [40_000, 400_000] as const
  * only from n2. Meanwhile n2 and n3 elect a successor. If n2 is forwarding a large command to n1, the
  * arriving bytes keep n1 in office, and the news of the successor waits behind them.
  */
-export const drawMutedLeader = (seed: number): Plan => {
+const drawMutedLeader = (seed: number): Plan => {
   const rng = makeRng(`${seed}/muted leader`)
   const plan = DrawPlan.faultFreePlan(String(seed), { durationMillis, size: 3, clients: 6 })
   const mutedAtMillis = rng.within([1_000, 1_500])
@@ -54,10 +53,14 @@ export const drawMutedLeader = (seed: number): Plan => {
  * command is a compare-and-set whose long `expected` text never matches, so the state and the replies stay
  * small.
  */
-export const run = (plan: Plan) => {
+export const run = (seed: number, trace: boolean) => {
+  const plan = drawMutedLeader(seed)
   const next: typeof workload.next = (turn) =>
     turn.rng.happens(1 / plan.operationsPerSecond)
       ? { _tag: "Cas", key: "large", expected: "x".repeat(turn.rng.within(largeCommandBytes)), value: "" }
       : workload.next(turn)
-  return Simulation.run(Shelf, { ...workload, next }, plan)
+  const { counters, failure } = Simulation.run(Shelf, { ...workload, next }, plan, { trace })
+  // A long message arrives in parts. These count the parts that a node took as contact with their sender.
+  const { partsAtFollowers, partsAtLeaders } = counters
+  return { failure, reached: { partsAtFollowers, partsAtLeaders } }
 }
