@@ -4,7 +4,8 @@
  * (`all-ports-node.ts`) and HAProxy are real processes.
  *
  * No writer has a session, or repeats a call that a node has seen. So nothing hides a fault of the shutdown:
- * if a node left the outcome of a write unknown, its writer would see an error.
+ * if a node left the outcome of a write unknown, its writer would see an error. The only error that a writer
+ * ignores is a {@link ReusedSocketReset}.
  */
 import { writeFileSync } from "node:fs"
 import * as NodeHttp from "node:http"
@@ -23,6 +24,13 @@ import * as Programs from "./Programs.ts"
 
 /** Writes a key once, without a retry. */
 type Write = (key: string) => Effect.Effect<unknown, { readonly message: string }>
+
+/**
+ * An HTTP request was sent on a kept connection, just as the node closed that connection for being idle. A
+ * stopping node does so after 100 ms (see `HttpDrain.ts`), and a busy host can delay a writer for longer. No
+ * server can prevent this race (see "When a call can still fail" in docs/guides/operate/run-a-cluster.md).
+ */
+class ReusedSocketReset extends Error {}
 
 /** A client that writes one key again and again. */
 interface Writer {
@@ -110,13 +118,17 @@ const makeHttpWrite = Effect.fnUntraced(function* (
   const write: Write = (key) =>
     Effect.callback((resume) => {
       const fail = (error: Error) => resume(Effect.fail(error))
-      NodeHttp.request(`http://${addressOf(port)}${toPath(key)}`, { agent, method }, (response) => {
+      const request = NodeHttp.request(`http://${addressOf(port)}${toPath(key)}`, { agent, method })
+      request.on("response", (response) => {
         const { statusCode } = response
         const end = () => (statusCode === 200 ? resume(Effect.void) : fail(new Error(`status ${statusCode}`)))
         response.on("error", fail).on("end", end).resume()
       })
-        .on("error", fail)
-        .end(JSON.stringify({ key: btoa(key) }))
+      request.on("error", (error: NodeJS.ErrnoException) => {
+        const isReusedSocketReset = request.reusedSocket && error.code === "ECONNRESET"
+        fail(isReusedSocketReset ? new ReusedSocketReset(error.message) : error)
+      })
+      request.end(JSON.stringify({ key: btoa(key) }))
     })
   return write
 })
@@ -139,7 +151,7 @@ const makeGrpcWrite = Effect.fnUntraced(function* (port: number) {
   return write
 })
 
-Command.scenario("a rolling restart behind HAProxy fails no write on any port", () =>
+Command.scenario("a rolling restart behind HAProxy fails no write that a node has read, on any port", () =>
   Effect.gen(function* () {
     // Start HAProxy, with one listener for each kind of port. Nothing listens at `unreachablePort`.
     const webPorts = yield* reservePorts(3)
@@ -198,8 +210,8 @@ Command.scenario("a rolling restart behind HAProxy fails no write on any port", 
           onSuccess: () => {
             writer.successes += 1
           },
-          onFailure: ({ message }) => {
-            failures.push(`${writer.key}: ${message}`)
+          onFailure: (error) => {
+            if (!(error instanceof ReusedSocketReset)) failures.push(`${writer.key}: ${error.message}`)
           }
         }),
         Effect.repeat({ until: () => isDone })
@@ -225,7 +237,8 @@ Command.scenario("a rolling restart behind HAProxy fails no write on any port", 
     yield* Effect.all([restartAll, ...writers.map(keepWriting)], { concurrency: "unbounded" })
 
     expect(failures).toEqual([])
-    // A key's version counts its writes, so this shows that none was lost or applied twice.
+    // A key's version counts its writes, so this shows that none was lost or applied twice, and that no
+    // write that ended with a `ReusedSocketReset` was applied.
     const kv = yield* makeNativeClient(proxyPorts.native)
     for (const { key, successes } of writers)
       expect(yield* kv.get(key), key).toMatchObject({ value: { version: successes } })
