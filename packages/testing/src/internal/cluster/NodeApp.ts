@@ -128,9 +128,8 @@ const makeAppClock = (nodeClock: Clock.Clock, isKilled: () => boolean): Clock.Cl
   // which is a `Duration` of zero, so that loop would never let virtual time pass.
   const readWholeMillis = () => Math.floor(nodeClock.currentTimeMillisUnsafe())
 
-  return {
-    ...afterEachSleep(nodeClock, hangIfKilled),
+  return Object.assign(afterEachSleep(nodeClock, hangIfKilled), {
     currentTimeMillis: Effect.sync(readWholeMillis),
     currentTimeMillisUnsafe: readWholeMillis
-  }
+  })
 }
