@@ -20,7 +20,7 @@ interface ModelSession {
   lastActiveMillis: number
   /** The client has acknowledged the replies to all commands with lower sequence numbers. */
   acknowledgedBelow: number
-  /** The index at which each command was applied, by its sequence number. */
+  /** The index at which each unacknowledged command was applied, by its sequence number. */
   readonly applied: Map<number, LogIndex>
 }
 
@@ -37,8 +37,8 @@ const smallErrorBytes = 1024
 const smallErrorChargeBytes = 256
 
 /**
- * A model of the session table that is simple enough to be obviously right. Unlike the real table, it
- * remembers every applied command, checks every session for expiry at every entry, and encodes nothing.
+ * A model of the session table that is simple enough to be obviously right. Unlike the real table, it checks
+ * every session for expiry at every entry, and encodes nothing.
  */
 export class SessionModel {
   private sessions: ReadonlyArray<ModelSession> = []
@@ -99,6 +99,8 @@ export class SessionModel {
       return { _tag: "Done" }
     }
     session.acknowledgedBelow = Math.max(session.acknowledgedBelow, record.acknowledgedBelow)
+    for (const sequence of session.applied.keys())
+      if (sequence < session.acknowledgedBelow) session.applied.delete(sequence)
     return record._tag === "KeepAlive" ? { _tag: "Done" } : this.applyCommand(session, record, entry)
   }
 
@@ -130,13 +132,11 @@ export class SessionModel {
     if (appliedIndex !== undefined) return { _tag: "Applied", index: appliedIndex, isRepeated: true }
     // A command with a fencing token may be applied only in the term that the token names.
     if (token !== undefined && token !== term) return { _tag: "StaleToken", term }
-    const unacknowledged = [...applied].filter(([number]) => number >= acknowledgedBelow)
-    if (unacknowledged.length >= limits.maxReplies)
+    if (applied.size >= limits.maxReplies)
       return { _tag: "Full", bound: "maxSessionReplies", limit: limits.maxReplies }
-    const keptBytes = unacknowledged.reduce(
-      (sum, [, replyIndex]) => sum + (this.replyBytes.get(replyIndex) ?? 0),
-      0
-    )
+    const keptBytes = applied
+      .values()
+      .reduce((sum, replyIndex) => sum + (this.replyBytes.get(replyIndex) ?? 0), 0)
     // The lowest unacknowledged command is exempt from this limit, because the client cannot acknowledge the
     // later replies until that command has ended.
     if (keptBytes >= limits.maxReplyBytes && sequence !== acknowledgedBelow)
