@@ -12,6 +12,7 @@ import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import { describe, expect, it } from "vitest"
+import { scaled } from "../../../../../tools/vitest/Scale.ts"
 import type { NodeId } from "../../../src/internal/raft/model/NodeId.ts"
 import { type Call, run, timed, type World } from "../../support/LoadSpike.ts"
 
@@ -66,7 +67,9 @@ const measure = Effect.fnUntraced(function* (
   return { perSecond: (1000 * answers) / millis, slowestMillis }
 })
 
-describe.each(["1", "2", "3"])("with seed %s", (seed) => {
+const seeds = Array.from({ length: scaled(1) }, (_, index) => `${index + 1}`)
+
+describe.each(seeds)("with seed %s", (seed) => {
   /** Runs a scenario after the cluster has been idle for 2 s, and checks that its load causes no election. */
   const runOn = <A>(network: LinkFaults.LinkSettings, scenario: (world: World) => Effect.Effect<A>): A =>
     run(
