@@ -12,6 +12,7 @@
  * title is part of its seed.
  */
 import type { RaftClientTransport } from "@effect-raft/core/RaftClientTransport"
+import * as VirtualRuntime from "@effect-raft/testing/internal/time/VirtualRuntime"
 import * as Linearizability from "@effect-raft/testing/Linearizability"
 import { describe, expect, it } from "@effect/vitest"
 import * as Duration from "effect/Duration"
@@ -21,7 +22,6 @@ import * as Fiber from "effect/Fiber"
 import * as Option from "effect/Option"
 import * as Random from "effect/Random"
 import * as Scope from "effect/Scope"
-import { onVirtualTime } from "../../../tests/support/ClusterTest.ts"
 import { Kv } from "../src/Kv.ts"
 import type { KvError } from "../src/KvError.ts"
 import * as Lock from "../src/Lock.ts"
@@ -118,23 +118,22 @@ const test = (
   advertises: keyof typeof advertised,
   body: (world: World) => Generator<Effect.Effect<unknown, unknown, Scope.Scope>, void, never>
 ) =>
-  it.effect(name, () =>
-    onVirtualTime(
-      name + advertises,
-      Effect.gen(function* () {
-        const world = yield* start(name, advertises)
-        // The clients get a Scope of their own, because they close their sessions when it closes, and the
-        // virtual time must advance for that.
-        const clientScope = yield* Effect.acquireRelease(Scope.make(), (scope) =>
-          Effect.orDie(world.nodes.drive(Scope.close(scope, Exit.void), limit))
-        )
-        yield* Scope.provide(
-          Effect.gen(() => body(world)),
-          clientScope
-        )
-      })
-    )
-  )
+  it.effect(name, () => {
+    const seed = name + advertises
+    const program = Effect.gen(function* () {
+      const world = yield* start(name, advertises)
+      // The clients get a Scope of their own, because they close their sessions when it closes, and the
+      // virtual time must advance for that.
+      const clientScope = yield* Effect.acquireRelease(Scope.make(), (scope) =>
+        Effect.orDie(world.nodes.drive(Scope.close(scope, Exit.void), limit))
+      )
+      yield* Scope.provide(
+        Effect.gen(() => body(world)),
+        clientScope
+      )
+    })
+    return VirtualRuntime.run(program.pipe(Effect.scoped, Random.withSeed(seed)), { seed }).exit
+  })
 
 type Operation = "put" | "get"
 

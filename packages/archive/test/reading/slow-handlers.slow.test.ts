@@ -14,9 +14,8 @@ import { SqlMachine } from "@effect-raft/sqlite"
 import type { Database } from "@effect-raft/sqlite/internal/sql/Database"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { NodeClock } from "@effect-raft/testing/internal/simulation/NodeProcess"
-import * as NodeFileSystem from "@effect/platform-node/NodeFileSystem"
 import { expect, it } from "@effect/vitest"
-import { Clock, Effect, FileSystem, Schema, Stream } from "effect"
+import { Clock, Effect, Schema, Stream } from "effect"
 import * as TestClock from "effect/testing/TestClock"
 import { onVirtualTime } from "../../../../tests/support/ClusterTest.ts"
 import * as Archive from "../../src/Archive.ts"
@@ -86,9 +85,8 @@ const record = Effect.fnUntraced(function* (commandMillis: number) {
 /** Exports the state at `millis`, loads it as a node does, and counts the rows. */
 const countRowsAt = Effect.fnUntraced(
   function* (store: ObjectStore.Service, millis: number) {
-    const directory = yield* FileSystem.FileSystem.use((fs) => fs.makeTempDirectoryScoped())
     const makeDatabase = (name: string) => SqlMachine.Service()(name, { migrations: [] })
-    const { bytes } = yield* Archive.export(store, { at: { millis }, directory, machines: [], makeDatabase })
+    const { bytes } = yield* Archive.export(store, { at: { millis }, machines: [], makeDatabase })
     const { contents, header } = yield* Backup.open(bytes)
     const replicas = makeReplicas([Notes.internals.machine])
     const restoration = replicas.restore(header.snapshot)
@@ -98,7 +96,7 @@ const countRowsAt = Effect.fnUntraced(
     return db.prepare("SELECT * FROM notes").all().length
   },
   Effect.scoped,
-  Effect.provide([Archiving.layerDigest, NodeFileSystem.layer]),
+  Effect.provide(Archiving.layerDigest),
   TestClock.withLive
 )
 

@@ -52,11 +52,19 @@ type Meta = Pick<StateMachine.ApplyMeta, "timestampMillis"> & {
  * - `Plan` schedules items. It has `freesSpace`, so that it also works over the quota.
  * - `Renew` throws if its text begins with "x", until a test sets `world.isFixed`.
  * - `Settle` is an ordinary command, which is refused over the quota.
- * - `Fill` takes the database over its quota of 12 MiB, and `Free` undoes that. In memory they change
+ * - `Fill` takes the database over its quota of `quotaBytes`, and `Free` undoes that. In memory they change
  *   nothing.
  * - The query `Runs` counts the calls of `Renew` and `Settle` that have succeeded.
  */
-const defineMachines = ({ cronCount, world }: { cronCount: number; world: { isFixed: boolean } }) => {
+const defineMachines = ({
+  cronCount,
+  quotaBytes,
+  world
+}: {
+  cronCount: number
+  quotaBytes: number
+  world: { isFixed: boolean }
+}) => {
   const crons = Object.fromEntries(
     Array.from({ length: cronCount }, (_, index) => [
       `pay${index}`,
@@ -89,7 +97,7 @@ const defineMachines = ({ cronCount, world }: { cronCount: number; world: { isFi
       Settle: { apply: countRun },
       Fill: {
         apply: (sql) => {
-          sql.run`INSERT INTO files VALUES (zeroblob(13e6))`
+          sql.run`INSERT INTO files VALUES (zeroblob(${quotaBytes + 100_000}))`
         }
       },
       Free: {
@@ -140,12 +148,16 @@ const defineMachines = ({ cronCount, world }: { cronCount: number; world: { isFi
 const memoryQuotaBytes = 400
 const maxItemsPerCommand = 20
 
-/** Starts a cluster, by default with one node and no crons, and returns the helpers to control it. */
+/**
+ * Starts a cluster, by default with one node and no crons, and returns the helpers to control it. The default
+ * disk quota is small, because nodes take long to hash a large database.
+ */
 export const startBilling = Effect.fnUntraced(function* (
   kind: Kind,
-  options?: { cronCount?: number; size?: number }
+  options?: { cronCount?: number; quotaMiB?: number; size?: number }
 ) {
-  const { cronCount = 0, size = 1 } = options ?? {}
+  const { cronCount = 0, quotaMiB = 1, size = 1 } = options ?? {}
+  const quotaBytes = quotaMiB * 2 ** 20
   const world = {
     /** Until this is set, a timer or job fails if its text begins with "x". */
     isFixed: false,
@@ -156,7 +168,7 @@ export const startBilling = Effect.fnUntraced(function* (
     /** The beginning of the text of each attempt of a job, in order. */
     attempts: [] as Array<string>
   }
-  const Billing = defineMachines({ cronCount, world })[kind]
+  const Billing = defineMachines({ cronCount, quotaBytes, world })[kind]
   /**
    * The handler of all jobs. The job's text says what it does: "hang" never ends, "settle" calls `Settle`,
    * one that begins with "x" fails permanently, and any other succeeds.
@@ -173,7 +185,7 @@ export const startBilling = Effect.fnUntraced(function* (
   const heap = { limitBytes: 1000, usedBytes, allocatedBytes: usedBytes, requestCollection: Effect.void }
   const cluster = yield* RaftTest.make(Billing, {
     app: Billing.layerJobs({ Pay: work, Loop: work, Wire: work }),
-    config: { diskQuotaBytes: "12 MiB", memoryQuotaBytes },
+    config: { diskQuotaBytes: quotaBytes, memoryQuotaBytes },
     size,
     timeoutScale: 10,
     trace: false

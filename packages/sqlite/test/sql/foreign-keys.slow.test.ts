@@ -112,10 +112,22 @@ const grammar: Grammar = {
 /** "mismatch" is SQLite's word for a foreign key whose parent columns are missing or have no unique index. */
 type Verdict = "accepted" | "orphan" | "mismatch"
 
-/** The oracle. Returns `undefined` if the schema or the script itself fails, as many random ones do. */
-const checkAllTables = (schema: string, script: string): Verdict | undefined => {
+/** Creating a schema takes longer than a migration, so this many scripts each get a copy of one database. */
+const scriptsPerSchema = 10
+
+/** The bytes of a database with this schema. */
+const makeImage = (schema: string): Uint8Array => {
+  const database = inMemory([schema])
+  database.commit()
+  using db = database.db
+  return db.serialize()
+}
+
+/** The oracle. Returns `undefined` if the script itself fails, as many random ones do. */
+const checkAllTables = (image: Uint8Array, script: string): Verdict | undefined => {
   using db = new DatabaseSync(":memory:", { enableForeignKeyConstraints: false })
-  const executed = Result.try(() => db.exec(`${schema}; ${script}`))
+  db.deserialize(image)
+  const executed = Result.try(() => db.exec(script))
   if (Result.isFailure(executed)) return undefined
   const firstOrphan = Result.try(() => db.prepare("PRAGMA foreign_key_check").get())
   if (Result.isFailure(firstOrphan)) return "mismatch"
@@ -127,21 +139,23 @@ it.effect("a random migration is refused exactly if SQLite's check of all foreig
     const random = yield* Random.Random
     const generate = (text: string) => expand(grammar, text, () => random.nextDoubleUnsafe())
     const verdictCounts = { accepted: 0, orphan: 0, mismatch: 0 }
-    for (let run = 0; run < scaled(8_000, 1_000); run++) {
+    for (let run = 0; run < scaled(800, 100); run++) {
       const schema = generate("<schema>")
-      const script = generate("<script>")
-      const expected = checkAllTables(schema, script)
-      if (expected === undefined) continue
-      verdictCounts[expected] += 1
+      const image = makeImage(schema)
+      for (const script of Array.from({ length: scriptsPerSchema }, () => generate("<script>"))) {
+        const expected = checkAllTables(image, script)
+        if (expected === undefined) continue
+        verdictCounts[expected] += 1
 
-      // A script that only has CREATE and ALTER is usually exempt from the check, so that it can leave a
-      // key's unique index to the next script. Any other statement ends the exemption.
-      const checkedScript = expected === "mismatch" ? `${script}; SELECT 1` : script
-      const database = inMemory([schema])
-      const migrate = () => database.migrate([checkedScript])
-      if (expected === "accepted") expect(migrate, `${schema}\n${script}`).not.toThrow()
-      else expect(migrate, `${schema}\n${script}`).toThrow(/refers to no row|foreign key mismatch/)
-      database.db.close()
+        // A script that only has CREATE and ALTER is usually exempt from the check, so that it can leave a
+        // key's unique index to the next script. Any other statement ends the exemption.
+        const checkedScript = expected === "mismatch" ? `${script}; SELECT 1` : script
+        const database = inMemory([], image)
+        const migrate = () => database.migrate([checkedScript])
+        if (expected === "accepted") expect(migrate, `${schema}\n${script}`).not.toThrow()
+        else expect(migrate, `${schema}\n${script}`).toThrow(/refers to no row|foreign key mismatch/)
+        database.db.close()
+      }
     }
     // The grammar must have produced each verdict.
     for (const count of Object.values(verdictCounts)) expect(count).toBeGreaterThan(0)

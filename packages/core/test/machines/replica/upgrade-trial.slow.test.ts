@@ -4,7 +4,7 @@
  * space for it, the group stays at its version, and the leader checks again a minute later.
  *
  * Most tests run real nodes on virtual time, some with a fake heap. Some use `TestCluster`, because
- * `RaftTest` would fail the test as soon as a state is invalid.
+ * `RaftTest` checks each state: it would fail the test at an invalid one, and takes seconds for a large one.
  */
 import { RaftTest } from "@effect-raft/testing"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
@@ -84,9 +84,11 @@ const deployOnHeap = Effect.fnUntraced(function* (
   { heap, stateMegabytes }: { readonly heap: Heap["Service"]; readonly stateMegabytes: number }
 ) {
   const withHeap = Effect.provideService(Heap, heap)
-  const cluster = yield* withHeap(RaftTest.make(Text, { config, size: 1 }))
-  yield* cluster.client(Text).Resize({ megabytes: stateMegabytes })
-  yield* withHeap(cluster.deploy("n1", next))
+  const { cluster, deploy } = yield* withHeap(
+    startCluster(Text, { startWith: Text, size: 1, seed: "heap", config })
+  )
+  yield* cluster.at("n1").Resize({ megabytes: stateMegabytes })
+  yield* withHeap(deploy(next))
   yield* cluster.advance("40 seconds")
   const status = Effect.map(cluster.node("n1").status, ({ machines }) => machines[0]!)
   return { cluster, status }
