@@ -128,6 +128,18 @@ class ShortestFirst extends BaseSequencer {
   }
 }
 
+/**
+ * In a new clone, Vitest starts with the largest files, which it expects to take longest. The file that runs
+ * all simulations is small, however, and would keep one worker busy long after the others have finished.
+ */
+class SimulationsFirst extends BaseSequencer {
+  override async sort(files: Array<TestSpecification>) {
+    const rankOf = ({ moduleId }: TestSpecification) =>
+      moduleId.endsWith("/fixed-seeds.slow.test.ts") ? 0 : 1
+    return (await super.sort(files)).toSorted((one, other) => rankOf(one) - rankOf(other))
+  }
+}
+
 export default defineConfig({
   test: {
     // The files of a worker share its modules. With isolation, loading `effect` for each file took two thirds
@@ -137,7 +149,7 @@ export default defineConfig({
     // third more CPU time.
     experimental: { viteModuleRunner: false, nodeLoader: false },
     maxWorkers: "100%",
-    sequence: { sequencer: isPnpmTest && isShort ? ShortestFirst : BaseSequencer },
+    sequence: { sequencer: isPnpmTest && isShort ? ShortestFirst : SimulationsFirst },
     // This timeout only ends tests that hang: no test takes five minutes, even on a slow and busy host. It
     // grows with the scale, up to a cap that keeps it within the range of a timer.
     testTimeout: 300_000 * Math.min(Math.max(1, scale), 1_000),
