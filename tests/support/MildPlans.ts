@@ -233,12 +233,12 @@ const bytesPerMbit = 125_000
  * Builds the whole plan: three nodes, whose ordinary clients each make two calls per second. The run ends one
  * second after the last fault.
  */
-export const planOf = (name: Name, seed: string = name): Plan => {
+export const planOf = (name: Name): Plan => {
   const { clients = 2, config, faults, mbitPerSecond }: Conditions = conditions[name]
   // `slowHandlers` is only the background of the other faults, so it doesn't prolong the run.
   const endTimes = faults.filter((timed) => timed !== slowHandlers).map(({ untilMillis }) => untilMillis)
   const durationMillis = Math.max(...endTimes) + 1_000
-  const plan = DrawPlan.faultFreePlan(seed, {
+  const plan = DrawPlan.faultFreePlan(name, {
     size: 3,
     clients,
     durationMillis,

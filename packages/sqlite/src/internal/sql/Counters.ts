@@ -12,7 +12,7 @@ import * as Autoincrement from "./Autoincrement.ts"
 export type Counters = ReadonlyMap<string, bigint>
 
 /** Puts a name into lower case as SQLite does, which ignores the case of ASCII letters only. */
-export const foldCase = (name: string): string => name.replaceAll(/[A-Z]/g, (letter) => letter.toLowerCase())
+const foldCase = (name: string): string => name.replaceAll(/[A-Z]/g, (letter) => letter.toLowerCase())
 
 export const read = (db: DatabaseSync): Counters =>
   new Map(Autoincrement.listTables(db).map((table) => [foldCase(table), readOne(db, table)]))
