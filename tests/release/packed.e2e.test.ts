@@ -48,7 +48,7 @@ const packed = NodePath.join(root, "packed")
 const longTimeoutMillis = 600_000
 
 /** What Vitest prints when all of the template's tests have passed. */
-const templateTestsPassed = /9 passed/
+const templateTestsPassed = /10 passed/
 
 // `effect-raft up` and the READMEs put these ports at fixed offsets from a base port (see ClusterPlan.ts).
 const dashboardOffset = 100
@@ -205,7 +205,8 @@ scenario(
       expect(yield* inProject("node readme-kv-memory.ts")).toBe("hello\n")
       expect(yield* inProject("node readme-sqlite.ts")).toBe("users.email\n")
       expect(yield* inProject("node readme-transport.ts")).toMatch(/^ann$/m)
-      expect(yield* inProject("node readme-storage.ts && node readme-storage.ts")).toBe("1\n2\n")
+      expect(yield* inProject("node readme-storage.ts")).toMatch(/^.* n1 starts without data in .*\n1\n$/)
+      expect(yield* inProject("node readme-storage.ts")).toBe("2\n")
       expect(yield* inProject("node readme-cluster.ts")).toMatch(/^greeting\n(.*\n)*hello ann\n/m)
 
       const startInProject = (program: string, ...args: ReadonlyArray<string>) =>
