@@ -50,8 +50,12 @@ const entries = {
   overload: {
     load: async () => (await import("./RaftRuns.ts")).runWithOverload,
     rareSeeds: [10],
-    // A snapshot was restored before it was installed.
-    regressionSeeds: [70040],
+    regressionSeeds: [
+      // A snapshot was restored before it was installed.
+      70040,
+      // The bound on small calls left out that a leader works at half speed while a member catches up.
+      307040423
+    ],
     shares: 5
   },
   "joint-changes": {

@@ -8,6 +8,8 @@
  * - A node is _behind_ while it is down, and for as long as it lags afterwards. So is a node that lags
  *   because it is slower than the others. Any other lag has no excuse.
  * - The cluster is _stalled_ while it has a reason to lack a leader or a majority.
+ * - The leader may _throttle_, which is to work at half speed, for a member that is behind but neither down
+ *   nor slower than the others (see `WriteThrottle`).
  *
  * The callers in the process of a node are _excused_ while that node is behind. All callers are excused while
  * the cluster is stalled.
@@ -32,6 +34,11 @@ const lagTicks = 1_000 / tickMillis
  * `Bounds.roundMillis` to finish it.
  */
 const electionRounds = 10
+
+/**
+ * A leader decides this often whether to throttle, so it may go on for as long after a member has caught up.
+ */
+const throttlePeriodMillis = 2_000
 
 /** What the cluster looks like at a tick. It is valid until the next tick. */
 export interface View {
@@ -75,6 +82,7 @@ interface Tick {
   readonly highestAppliedIndex: number
   /** The places in which callers could not be served. */
   readonly excused: ReadonlyArray<Place>
+  readonly mayThrottle: boolean
 }
 
 export interface Outages {
@@ -85,6 +93,8 @@ export interface Outages {
   readonly nowMillis: () => number
   /** For how long, in total, the callers in `place` were excused between `sinceMillis` and now. */
   readonly excusedMillis: (place: Place, sinceMillis: number) => number
+  /** For how long, in total, the leader was allowed to throttle between `sinceMillis` and now. */
+  readonly throttledMillis: (sinceMillis: number) => number
   /** The number of outages so far, including those that have ended. */
   readonly count: () => number
 }
@@ -100,6 +110,8 @@ export const make = ({ cluster, processOf }: Nemesis.Target): Outages => {
   let leader = cluster.nodeIds[0]!
   /** Until when an election is legitimate. The initial value allows for the cluster's first election. */
   let mayElectUntilMillis = aftermathMillis
+  /** Until when the leader may throttle. Each tick at which a member is catching up moves it forward. */
+  let mayThrottleUntilMillis = Number.NEGATIVE_INFINITY
 
   const onFault = (fault: Fault, nodes: ReadonlyArray<NodeId>) => {
     const impact = impactOf(fault, nodes, leader)
@@ -146,7 +158,14 @@ export const make = ({ cluster, processOf }: Nemesis.Target): Outages => {
     const isStalled =
       hasElectionCause || isElecting || lacksMajorityWithout(voters, (id) => behind.includes(id))
 
-    ticks.push({ highestAppliedIndex, excused: isStalled ? ["client", ...cluster.nodeIds] : behind })
+    const isMemberCatchingUp = behind.some((id) => !isDown(id) && !isSlow(id))
+    if (isMemberCatchingUp) mayThrottleUntilMillis = nowMillis() + throttlePeriodMillis
+
+    ticks.push({
+      highestAppliedIndex,
+      excused: isStalled ? ["client", ...cluster.nodeIds] : behind,
+      mayThrottle: nowMillis() <= mayThrottleUntilMillis
+    })
     return {
       leader,
       members,
@@ -162,12 +181,16 @@ export const make = ({ cluster, processOf }: Nemesis.Target): Outages => {
     }
   }
 
-  const excusedMillis = (place: Place, sinceMillis: number): number => {
-    const ticksSince = ticks.slice(Math.max(0, sinceMillis / tickMillis))
-    return tickMillis * ticksSince.filter(({ excused }) => excused.includes(place)).length
-  }
+  const ticksSince = (sinceMillis: number): ReadonlyArray<Tick> =>
+    ticks.slice(Math.max(0, sinceMillis / tickMillis))
 
-  return { onFault, advance, nowMillis, excusedMillis, count: () => outages.length }
+  const excusedMillis = (place: Place, sinceMillis: number): number =>
+    tickMillis * ticksSince(sinceMillis).filter(({ excused }) => excused.includes(place)).length
+
+  const throttledMillis = (sinceMillis: number): number =>
+    tickMillis * ticksSince(sinceMillis).filter(({ mayThrottle }) => mayThrottle).length
+
+  return { onFault, advance, nowMillis, excusedMillis, throttledMillis, count: () => outages.length }
 }
 
 /**

@@ -6,8 +6,8 @@
  *
  * Each check tests a promise of the docs. If it is broken, the run fails with a message that names the page.
  * `ProgressBounds` says how long things may take, and explains _import_ and _goodput_. `Outages` says when a
- * node has an excuse, and explains _down_, _lags_, _behind_ and _stalled_. All times here are those of
- * `Outages`, so they advance in ticks of 100 ms.
+ * node has an excuse, and explains _down_, _lags_, _behind_, _stalled_ and _throttle_. All times here are
+ * those of `Outages`, so they advance in ticks of 100 ms.
  */
 import { LogIndex } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
@@ -94,7 +94,7 @@ export interface ProgressChecks {
 export const make = (target: Nemesis.Target, plan: Plan): ProgressChecks => {
   const { cluster, counters } = target
   const outages = Outages.make(target)
-  const { excusedMillis, nowMillis } = outages
+  const { excusedMillis, nowMillis, throttledMillis } = outages
   /**
    * For each applied index, the total size of the payloads in the log up to that index. Each tick extends it.
    */
@@ -146,7 +146,11 @@ export const make = (target: Nemesis.Target, plan: Plan): ProgressChecks => {
     // An outage during the call, or shortly before it, may have cost it a whole attempt.
     const isDisturbed = excusedMillis(place, fromMillis - lostAttemptMillis) > 0
     const delayMillis = excusedMillis(place, fromMillis) + (isDisturbed ? lostAttemptMillis : 0)
-    const allowedMillis = Math.round(boundsOf(plan, fromMillis, nowMillis()).callMillis + delayMillis)
+    const { callMillis, handlersAheadMillis } = boundsOf(plan, fromMillis, nowMillis())
+    // A leader that throttles rests after each handler for as long as the handler took, so for at most half
+    // of the time.
+    const restMillis = Math.min(handlersAheadMillis, throttledMillis(fromMillis) / 2)
+    const allowedMillis = Math.round(callMillis + delayMillis + restMillis)
     // A write in a session is retried, so it must survive an outage, unless the caller's own node is down.
     const isRetried = workers.hasSessions && workers.writeBytes > 0 && (place === "client" || !isDown(place))
     const mayTimeOut = allowedMillis > shortestTimeoutMillis
