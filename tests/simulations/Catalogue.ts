@@ -143,7 +143,9 @@ const entries = {
     })
   },
   pages: {
-    load: async () => (await import("../../packages/web/test/support/simulation/Run.ts")).runInMemory
+    load: async () => (await import("../../packages/web/test/support/simulation/Run.ts")).runInMemory,
+    // The check took a state for the final one, although the command of a closed page was still on its way.
+    regressionSeeds: [307040395]
   },
   "pages-sql": {
     load: async () => (await import("../../packages/web/test/support/simulation/Run.ts")).runInSql

@@ -185,6 +185,22 @@ const simulate = Effect.fnUntraced(function* (
     afterUpTo(600, sendLateDuplicate)
   ])
 
+  const readHistory = Effect.suspend(() => Effect.map(retry(cluster.client.Journal()), Model.replay))
+
+  /**
+   * Waits until all pages show the latest state. Each check reads the history anew, because the pending
+   * command of a closed page may still be applied after all actions have stopped.
+   */
+  const awaitConvergence = Effect.repeat(readHistory, {
+    schedule: Schedule.spaced("500 millis"),
+    until: (history) => pages.every((page) => page.isIdle() && Model.showsLatest(history, page))
+  }).pipe(
+    Effect.timeoutOrElse({
+      duration: within,
+      orElse: () => Effect.fail(new Error(`The pages don't show the latest state after ${within}`))
+    })
+  )
+
   /** Stops the load, and fails unless the pages catch up in time. */
   const catchUp = Effect.gen(function* () {
     // While the busy pages are still posting, they must see a change by the operator. This flag has no effect
@@ -198,9 +214,7 @@ const simulate = Effect.fnUntraced(function* (
 
     // Once all actions have stopped, every page must show the final state.
     yield* cluster.drive(Effect.all([busyPosting.stop, otherActions.stop], { concurrency: 2 }), { within })
-    const history = Model.replay(yield* retry(cluster.client.Journal()))
-    const haveConverged = () => pages.every((page) => page.isIdle() && Model.showsLatest(history, page))
-    yield* cluster.until("all pages show the latest state", haveConverged, { within })
+    yield* awaitConvergence
   })
 
   yield* Faults.run(servers, rng, coverage)
@@ -208,7 +222,7 @@ const simulate = Effect.fnUntraced(function* (
 
   // Check the run. A failure to catch up is reported only after the states have been checked: if a wrong
   // state has caused it, that state says more about the bug than a timeout does.
-  const history = Model.replay(yield* retry(cluster.client.Journal()))
+  const history = yield* readHistory
   for (const page of [...pages, ...closedPages]) Model.checkStates(history, page)
   yield* catchUpExit
   for (const page of [...pages, ...closedPages]) Model.checkResults(history, page)
