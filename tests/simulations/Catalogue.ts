@@ -45,6 +45,8 @@ const entries = {
   raft: {
     load: async () => (await import("./RaftRuns.ts")).runWithFaults,
     rareSeeds: [14],
+    // The trial of an upgrade tried to copy a state in files, which had been created just before.
+    regressionSeeds: [307040723],
     shares: 10
   },
   overload: {
