@@ -41,6 +41,8 @@ interface Location {
   readonly isInput: boolean
   /** The type is not the one at `path`, but one of its type arguments. */
   readonly isTypeArgument?: boolean
+  /** The path leads through a type argument. */
+  readonly isInTypeArgument?: boolean
   /** The path leads through a member of a port (see `isPortMember`). */
   readonly isInPort: boolean
 }
@@ -51,18 +53,22 @@ type Types = ReadonlyArray<Type | undefined>
 /** A type that expands forever, such as `Omit<A<T[]>, "a">` within `A<T>`, makes ever longer paths. */
 const maxPathLength = 500
 
-const within = ({ isInPort, isInput, path }: Location, suffix: string): Location => ({
+const within = (
+  { isInPort, isInput, isInTypeArgument = false, path }: Location,
+  suffix: string
+): Location => ({
   path: path + suffix,
   isInput,
-  isInPort
+  isInPort,
+  isInTypeArgument
 })
 
 /**
  * Whether a union may gain cases here, which is so if users only supply its values. They also receive the
  * arguments of a port that they implement, and may receive a type argument, as in `Listener<Event>`.
  */
-const mayWiden = ({ isInPort, isInput, isTypeArgument }: Location): boolean =>
-  isInput && !isInPort && !isTypeArgument
+const mayWiden = ({ isInPort, isInput, isInTypeArgument }: Location): boolean =>
+  isInput && !isInPort && !isInTypeArgument
 
 const isDeclaredIn = (symbol: Symbol | undefined, filePattern: RegExp): boolean =>
   symbol?.declarations.some(({ path }) => filePattern.test(path)) === true
@@ -335,7 +341,7 @@ export const find = (
     if (before === undefinedType && location.isInput) return report(location, "can no longer be undefined")
     if (location.path.length > maxPathLength) throw new Error(`This type never ends: ${location.path}`)
 
-    const pair = `${before.id} ${after.id} ${location.isInput} ${location.isInPort}`
+    const pair = `${before.id} ${after.id} ${location.isInput} ${location.isInPort} ${mayWiden(location)}`
     if (seenPairs.has(pair)) {
       // A union without a name, such as `string | undefined`, is shared too, so it is compared again.
       const isUnnamedUnion = before.isUnionType() && before.getAliasSymbol() === undefined
@@ -360,7 +366,11 @@ export const find = (
       const [genericBefore, ...argumentsBefore] = instanceBefore
       const [genericAfter, ...argumentsAfter] = instanceAfter
       compare(location, genericBefore, genericAfter)
-      return compareByPosition({ ...location, isTypeArgument: true }, argumentsBefore, argumentsAfter)
+      return compareByPosition(
+        { ...location, isTypeArgument: true, isInTypeArgument: true },
+        argumentsBefore,
+        argumentsAfter
+      )
     }
 
     const operandsBefore = splitOperator(before)

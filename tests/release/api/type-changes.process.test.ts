@@ -114,6 +114,16 @@ const breakingCases: ReadonlyArray<Case & { readonly report: string }> = [
     report: ".f(listener) has a type argument that can now also be 3"
   },
   {
+    change: "a new case in a member of a parameter's type argument",
+    code: "type Listener<E> = (event: E) => void; export const f: (listener: Listener<{ kind: 1 | 2«| | 3» }>) => void",
+    report: ".kind can now also be 3"
+  },
+  {
+    change: "a new case of a union that is both a parameter and a type argument",
+    code: "type E = 1 | 2«| | 3»; type Listener<A> = (event: A) => void; export const f: (a: E, listener: Listener<E>) => void",
+    report: ".f(listener) has a type argument that can now also be 3"
+  },
+  {
     change: "a new case of a union that users both supply and receive",
     code: "type A = 1 | 2«| | 3»; export const f: (a: A) => A",
     report: ".f() can now also be 3"
