@@ -2,8 +2,8 @@
  * The catalogue of our simulations. A _simulation_ turns a seed into one _run_, which depends on nothing
  * else, and checks that run. The header of each simulation's file says what it checks.
  *
- * `pnpm seeds` (`main.ts`) searches the simulations with new seeds. The CI gate runs only the seeds that are
- * listed here (`fixed-seeds.slow.test.ts`).
+ * `pnpm seeds` (`main.ts`) searches the simulations with new seeds. The CI gate begins with the seeds that
+ * are listed here (`fixed-seeds.slow.test.ts`).
  */
 import { inspect } from "node:util"
 

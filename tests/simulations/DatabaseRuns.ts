@@ -1,7 +1,8 @@
 /**
  * Simulated runs of nodes that keep their state in a database instead of in memory. The nodes are real, and
  * the database's files, the network and the time are simulated. A restarted node recovers its state from
- * those files, and a node that lags gets a copy of the leader's database.
+ * those files, and a node that lags gets a copy of the leader's database. The checks are those of
+ * `RaftRuns.ts`.
  */
 import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
 import type { Plan } from "@effect-raft/testing/internal/simulation/Plan"

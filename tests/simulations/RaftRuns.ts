@@ -1,7 +1,8 @@
 /**
- * The runs of `pnpm sim`, which test Raft itself with the key-value store on top. A seed gives the same run
- * here as there, so after a failure, `pnpm sim --seed S --runs 1` finds the fewest faults that cause it. For
- * a run under overload, add `--faults overload`.
+ * The runs of `pnpm sim`, which test Raft itself with the key-value store on top. They check Raft's
+ * invariants, that the clients' calls are linearizable, and that the cluster recovers. A seed gives the same
+ * run here as there, so after a failure, `pnpm sim --seed S --runs 1` finds the fewest faults that cause it.
+ * For a run under overload, add `--faults overload`.
  */
 import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
 import * as Simulation from "@effect-raft/testing/internal/simulation/Simulation"

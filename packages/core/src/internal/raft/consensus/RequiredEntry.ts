@@ -42,10 +42,10 @@ export const isMissing = ({ log, requiredEntry }: NodeState): boolean =>
  * Otherwise it would follow a deposed leader, and help it to commit other entries.
  */
 export const atStart = (state: NodeState, requiredEntry: Requirement, emit: Emit): NodeState => {
-  const required = { ...state, requiredEntry }
+  const guarded = { ...state, requiredEntry }
   const term = requiredEntry._tag === "Entry" ? requiredEntry.term : undefined
-  if (term === undefined || term <= state.currentTerm) return required
-  return StableStorage.setTermAndVote(required, Term.make(term), null, emit)
+  if (term === undefined || term <= state.currentTerm) return guarded
+  return StableStorage.setTermAndVote(guarded, Term.make(term), null, emit)
 }
 
 /**
