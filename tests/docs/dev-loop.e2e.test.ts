@@ -95,7 +95,7 @@ for (const [kind, { field, laterEdits, source: bankSource }] of Object.entries(b
         const watcher = yield* Command.start([file], "", {
           program: "--watch",
           shell: 'cd "$DIRECTORY" && exec "$@"',
-          env: { DIRECTORY: directory, NODE_COMPILE_CACHE: Command.compileCache },
+          env: { DIRECTORY: directory },
           detached: true
         })
 

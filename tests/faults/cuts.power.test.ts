@@ -109,8 +109,7 @@ const makeCluster = Effect.fnUntraced(function* (workload: Workload) {
       const addresses = { http: `127.0.0.1:${httpPort}`, clients: `127.0.0.1:${clientsPort}` }
       const options = { nodeId: id, directory, members, config: workload.config, ...addresses }
       return Command.start([workload.machine, JSON.stringify(options), archive], "", {
-        program: `${import.meta.dirname}/power/node.ts`,
-        env: { NODE_COMPILE_CACHE: Command.compileCache }
+        program: `${import.meta.dirname}/power/node.ts`
       })
     })
     for (const { url } of toStart)

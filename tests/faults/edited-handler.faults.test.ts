@@ -48,8 +48,7 @@ const makeCluster = Effect.fnUntraced(function* (numbers: ReadonlyArray<number>)
       clients: address(200 + n)
     }
     const node = yield* Command.start([binary, JSON.stringify(options)], "", {
-      program: NodePath.join(import.meta.dirname, "banks/node.ts"),
-      env: { NODE_COMPILE_CACHE: Command.compileCache }
+      program: NodePath.join(import.meta.dirname, "banks/node.ts")
     })
     running.set(n, node)
     return yield* Effect.raceFirst(Effect.as(untilReady(n), "ready"), node.ended)

@@ -29,15 +29,7 @@ import { Providers } from "../../examples/shop/src/Jobs.ts"
 import { Shop } from "../../examples/shop/src/Shop.ts"
 import * as ClusterPlan from "@effect-raft/cli/cluster/ClusterPlan"
 import * as Ports from "@effect-raft/cli/cluster/Ports"
-import {
-  compileCache,
-  type Running,
-  scenario,
-  start,
-  startExample,
-  temporaryDirectory,
-  until
-} from "../support/Command.ts"
+import { type Running, scenario, start, startExample, temporaryDirectory, until } from "../support/Command.ts"
 import * as Http from "../support/Http.ts"
 import * as InProcess from "../support/InProcess.ts"
 
@@ -393,9 +385,7 @@ scenario(
       const base = yield* Effect.orDie(Ports.reserve((from) => ClusterPlan.portsFrom(from, 4)))
       const program = `${import.meta.dirname}/../../examples/shop/src/node.ts`
       const flags = ["--directory", yield* temporaryDirectory, "--base-port", `${base}`]
-      const up = yield* start(["up", "--program", program, ...flags], "", {
-        env: { NODE_COMPILE_CACHE: compileCache }
-      })
+      const up = yield* start(["up", "--program", program, ...flags])
       // `ClusterPlan` defines the ports: `up` itself listens at the offset 100, and node n's web server at
       // 300 + n.
       const faultsUrl = `http://127.0.0.1:${base + 100}/faults`

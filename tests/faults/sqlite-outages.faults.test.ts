@@ -52,8 +52,7 @@ const startClusterWithWriter = Effect.gen(function* () {
     const { directory, httpPort, id } = specs[index]!
     const addresses = { http: `127.0.0.1:${httpPort}`, clients: endpoints[index] }
     const options = JSON.stringify({ nodeId: id, directory, config, ...addresses, ...membership })
-    const env = { NODE_COMPILE_CACHE: Command.compileCache }
-    nodes[index] = yield* Command.start([`${release}`, options], "", { program, env })
+    nodes[index] = yield* Command.start([`${release}`, options], "", { program })
   })
   const awaitReady = (index: number) =>
     Command.until(

@@ -180,8 +180,7 @@ Command.scenario("a rolling restart behind HAProxy fails no write that a node ha
       const config = { electionTimeout: "2 seconds", requestTimeout: "6 seconds" }
       const ports = { clients, http: addressOf(httpPort), etcd: addressOf(etcdPort), web: webPort }
       const options = JSON.stringify({ nodeId: id, directory, members, config, ...ports })
-      const env = { NODE_COMPILE_CACHE: Command.compileCache }
-      return Command.start([options], "", { program: `${import.meta.dirname}/all-ports-node.ts`, env })
+      return Command.start([options], "", { program: `${import.meta.dirname}/all-ports-node.ts` })
     }
     // HAProxy assumes at first that a server is up, and logs "UP" only after it has seen the server down.
     for (const spec of nodeSpecs) yield* awaitState(spec, "DOWN")

@@ -89,7 +89,7 @@ const makeCluster = Effect.fnUntraced(function* (kind: Options["kind"], config?:
     const options: Options = { kind, config, members, proxies, writesPerMebibyte, ...own }
     const running = yield* Command.start([nodeId, JSON.stringify(options)], "", {
       program: join(import.meta.dirname, "catch-up-node.ts"),
-      env: { NODE_OPTIONS: "--expose-gc", NODE_COMPILE_CACHE: Command.compileCache }
+      env: { NODE_OPTIONS: "--expose-gc" }
     })
     processes.push({ ...running, nodeId })
     yield* running.waitForOutput(/^memory/m)

@@ -44,7 +44,7 @@ const startFilled = Effect.fnUntraced(function* (count: number, nameLength: numb
     }
     const node = yield* Command.start([`${version}`, JSON.stringify(options)], "", {
       program: NodePath.join(import.meta.dirname, "large-upgrade/node.ts"),
-      env: { NODE_COMPILE_CACHE: Command.compileCache, ...env, ...extraEnv }
+      env: { ...env, ...extraEnv }
     })
     running.set(number, node)
   })

@@ -67,8 +67,7 @@ export const make = Effect.fnUntraced(function* (
       config: { ...config, ...extraConfig }
     }
     const node = yield* Command.start([nodeId, JSON.stringify(options), runnerAddresses[nodeId]], "", {
-      program: NodePath.join(checkout, "tests/release/upgrade", program),
-      env: { NODE_COMPILE_CACHE: NodePath.join(checkout, "node_modules/.cache/compiled") }
+      program: NodePath.join(checkout, "tests/release/upgrade", program)
     })
     running.set(nodeId, node)
     const reportIfUnexpected = (code: number | string) =>

@@ -35,16 +35,18 @@ scenario("every command of the bundle works without the sources", () =>
   Effect.gen(function* () {
     const root = yield* temporaryDirectory
     const program = yield* bundleTo(NodePath.join(root, "bundle"))
+    // Without this variable, the CLI chooses the place of its compile cache itself.
+    const options = { program, env: { NODE_COMPILE_CACHE: "" } }
 
     /** The commands that the test has run. In the end, these must be all that the CLI has. */
     const triedCommands = new Set<string>()
     const startCommand = (args: ReadonlyArray<string>) => {
       triedCommands.add(args[0]!)
-      return start(args, "", { program })
+      return start(args, "", options)
     }
     const runCommand = (args: ReadonlyArray<string>) => {
       triedCommands.add(args[0]!)
-      return run(args, "", { program })
+      return run(args, "", options)
     }
     /** Runs a command that must succeed, with this output and at most warnings on its standard error. */
     const expectSuccess = Effect.fnUntraced(function* (args: ReadonlyArray<string>, output: RegExp) {

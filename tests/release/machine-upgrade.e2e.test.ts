@@ -16,7 +16,7 @@ import * as FetchHttpClient from "effect/http/FetchHttpClient"
 import { join } from "node:path"
 import * as Admin from "@effect-raft/node/Admin"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
-import { addresses, compileCache, type Running, start, temporaryDirectory } from "../support/Command.ts"
+import { addresses, type Running, start, temporaryDirectory } from "../support/Command.ts"
 import { Seats, SeatsV0 } from "../support/fixtures/SeatVersions.ts"
 import { specificOf } from "@effect-raft/core/RaftError"
 
@@ -83,8 +83,7 @@ const makeCluster = Effect.gen(function* () {
       config
     }
     const node = yield* start([`${version}`, JSON.stringify(options)], "", {
-      program: join(import.meta.dirname, "machine-upgrade/node.ts"),
-      env: { NODE_COMPILE_CACHE: compileCache }
+      program: join(import.meta.dirname, "machine-upgrade/node.ts")
     })
     running.set(nodeId, node)
     started.push(node)

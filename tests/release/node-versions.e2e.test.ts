@@ -56,12 +56,7 @@ const startCluster = Effect.fnUntraced(function* (firstVersion: string) {
     const { directory, httpPort, id } = specs[at]!
     const config = { electionTimeout: "2 seconds", requestTimeout: "30 seconds" }
     const options = JSON.stringify({ nodeId: id, directory, config, http: `127.0.0.1:${httpPort}`, members })
-    const env = { NODE_COMPILE_CACHE: Command.compileCache }
-    processes[at] = yield* Command.start([archive, options], "", {
-      program,
-      env,
-      node: binaries.get(version)!
-    })
+    processes[at] = yield* Command.start([archive, options], "", { program, node: binaries.get(version)! })
   })
 
   /** Waits until a node is ready, and fails the test if its process ends first. */

@@ -129,10 +129,7 @@ describe("a rolling upgrade", () => {
   afterAll(() => NodeFs.rmSync(lastRelease, { recursive: true }))
 
   /** The options that start the CLI of the last release. Without options, that of this commit starts. */
-  const earlierCli = () => ({
-    program: NodePath.join(lastRelease, "packages/cli/src/main.ts"),
-    env: { NODE_COMPILE_CACHE: NodePath.join(lastRelease, "node_modules/.cache/compiled") }
-  })
+  const earlierCli = () => ({ program: NodePath.join(lastRelease, "packages/cli/src/main.ts") })
 
   scenario(
     "from the last release, and a rollback of one node, lose no write of the clients that keep writing",

@@ -8,13 +8,12 @@ import { describe, expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as ClusterPlan from "@effect-raft/cli/cluster/ClusterPlan"
 import * as Ports from "@effect-raft/cli/cluster/Ports"
-import { compileCache, root, run, scenario, start, temporaryDirectory } from "../support/Command.ts"
+import { root, run, scenario, start, temporaryDirectory } from "../support/Command.ts"
 
 /** The options that start a process on the simulated Windows. Its child processes inherit the variables. */
 const onWindows = {
   shell: 'PATH=/nowhere exec "$@"',
   env: {
-    NODE_COMPILE_CACHE: compileCache,
     NODE_OPTIONS: `--import ${new URL("../../tools/vitest/SimulatedWindows.ts", import.meta.url).href}`
   }
 }

@@ -21,7 +21,7 @@ import * as Queue from "effect/Queue"
 import * as Schema from "effect/Schema"
 import { Shop } from "../../examples/shop/src/Shop.ts"
 import * as Ports from "@effect-raft/cli/cluster/Ports"
-import { compileCache, scenario, start, temporaryDirectory } from "../support/Command.ts"
+import { scenario, start, temporaryDirectory } from "../support/Command.ts"
 import * as Apis from "./fuzz/Apis.ts"
 import { hasStackTrace } from "./fuzz/Library.ts"
 import { Profiles } from "./fuzz/Profiles.ts"
@@ -257,7 +257,7 @@ scenario("the shop refuses deep, huge and malformed values at every port, and it
       }
       return start([JSON.stringify(options), portOf("profiles", n)], "", {
         program: `${import.meta.dirname}/fuzz/shop-node.ts`,
-        env: { PORT: portOf("shop", n), NODE_COMPILE_CACHE: compileCache }
+        env: { PORT: portOf("shop", n) }
       })
     })
     for (const n of nodeNumbers) {

@@ -165,7 +165,7 @@ const start = Effect.gen(function* () {
     "",
     {
       program: `${import.meta.dirname}/ports/node.ts`,
-      env: { PORT: String(ports.web), NODE_COMPILE_CACHE: Command.compileCache }
+      env: { PORT: String(ports.web) }
     }
   )
   yield* node.waitForOutput(/all started/)

@@ -94,8 +94,7 @@ Command.scenario(
           {
             program: programOf("node"),
             // The attack "connections" opens more connections than this.
-            shell: 'ulimit -n 2048 && exec "$@"',
-            env: { NODE_COMPILE_CACHE: Command.compileCache }
+            shell: 'ulimit -n 2048 && exec "$@"'
           }
         )
       )

@@ -31,10 +31,10 @@ export const mainModule = NodePath.join(root, "packages/cli/src/main.ts")
 export const bundle = process.env["TEST_BUNDLE"] ?? mainModule
 
 /**
- * A directory for `NODE_COMPILE_CACHE`. Without the cache, compiling Effect takes a third of a program's
- * start.
+ * Every process gets this directory as `NODE_COMPILE_CACHE`. Without the cache, stripping types and compiling
+ * take half of a program's start.
  */
-export const compileCache = NodePath.join(root, "node_modules/.cache/compiled")
+const compileCache = NodePath.join(root, "node_modules/.cache/compiled")
 
 /** A process that a test has started. */
 export interface Running {
@@ -147,7 +147,7 @@ export const startExample = (
   start(args, "", {
     program: NodePath.join(root, program),
     shell: 'cd "$DIRECTORY" && exec "$@"',
-    env: { ...env, DIRECTORY: directory, NODE_COMPILE_CACHE: compileCache }
+    env: { ...env, DIRECTORY: directory }
   })
 
 /**
@@ -185,7 +185,7 @@ const launch = (
   const child = NodeChildProcess.spawn("sh", ["-c", shell, "sh", ...command], {
     detached,
     stdio: "pipe",
-    env: { ...process.env, ...env }
+    env: { ...process.env, NODE_COMPILE_CACHE: compileCache, ...env }
   })
   // Writing the input fails if the process exits without reading it, which it is free to do.
   child.stdin.on("error", () => undefined)

@@ -51,7 +51,7 @@ export const install = Effect.fnUntraced(function* (files: ReadonlyArray<string>
       Command.start(args, "", {
         program: NodePath.join(directory, file),
         shell: 'cd "$DIRECTORY" && exec "$@"',
-        env: { DIRECTORY: directory, NODE_COMPILE_CACHE: Command.compileCache }
+        env: { DIRECTORY: directory }
       }),
     /** Waits until the node with this number listens, and reports that it is ready. */
     untilReady: (node: number) =>

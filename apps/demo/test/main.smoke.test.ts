@@ -5,14 +5,7 @@ import { readdirSync } from "node:fs"
 import { defaultMaxValueBytes } from "@effect-raft/kv/Kv"
 import { expect } from "@effect/vitest"
 import { Effect } from "effect"
-import {
-  compileCache,
-  root,
-  run,
-  scenario,
-  start,
-  temporaryDirectory
-} from "../../../tests/support/Command.ts"
+import { root, run, scenario, start, temporaryDirectory } from "../../../tests/support/Command.ts"
 
 const program = `${root}/apps/demo/src/main.ts`
 
@@ -31,7 +24,7 @@ const startDemo = Effect.fnUntraced(function* (
 ) {
   const directory = yield* temporaryDirectory
   const proxy = { HTTP_PROXY: "http://127.0.0.1:9", NODE_USE_ENV_PROXY: "1" }
-  const env = { ...proxy, TMPDIR: directory, NODE_COMPILE_CACHE: compileCache }
+  const env = { ...proxy, TMPDIR: directory }
   const demo = yield* start(args, input, { program, env, shell, detached: true })
   // The nodes share the demo's standard error, so `ended` also waits for each of them to exit.
   return { ...demo, files: () => readdirSync(directory) }

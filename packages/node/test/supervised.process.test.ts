@@ -34,7 +34,7 @@ const launch = Effect.fnUntraced(function* (
   }
   const running = yield* Command.start([variant], "", {
     program: join(import.meta.dirname, "support/launched.ts"),
-    env: { OPTIONS: JSON.stringify(options), NODE_COMPILE_CACHE: Command.compileCache, ...env },
+    env: { OPTIONS: JSON.stringify(options), ...env },
     ...startOptions
   })
   /**
