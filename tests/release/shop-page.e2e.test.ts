@@ -9,8 +9,10 @@
  */
 import * as ClusterPlan from "@effect-raft/cli/cluster/ClusterPlan"
 import * as Ports from "@effect-raft/cli/cluster/Ports"
-import { expect } from "@effect/vitest"
+import { afterAll, beforeAll, expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as Scope from "effect/Scope"
 import * as NodeFs from "node:fs"
 import { type BrowserContext, chromium, type Cookie, type Page, type WebSocketRoute } from "playwright-core"
 import * as Chromium from "../../tools/vitest/Chromium.ts"
@@ -103,34 +105,39 @@ const buyInTwoTabs = async (context: BrowserContext, leaderUrl: string, follower
   return Promise.all(tabs.map(({ listConflicts }) => listConflicts()))
 }
 
-/** Edits a copy of the template, so that its stand-in for the payment provider declines one order. */
-const declineOrder = (directory: string, orderId: number) => {
-  const file = `${directory}/src/Jobs.ts`
-  const source = NodeFs.readFileSync(file, "utf8")
-  expect(source).toContain(`, "paid"),`)
-  NodeFs.writeFileSync(file, source.replace(`, "paid"),`, `, orderId === ${orderId} ? "declined" : "paid"),`))
-}
+/** Keeps the built template until the last test has ended. */
+const buildScope = Scope.makeUnsafe()
+/** The directory of the built template. */
+let project: string
+
+// All tests share one build. Its stand-in for the payment provider declines the order in DECLINED_ORDER.
+beforeAll(async () => {
+  project = await Effect.gen(function* () {
+    const { directory, paste } = yield* Shell.open([], [`${Command.root}/node_modules/.bin`])
+    Template.copyTo(directory)
+    const jobsFile = `${directory}/src/Jobs.ts`
+    const source = NodeFs.readFileSync(jobsFile, "utf8")
+    expect(source).toContain(`, "paid"),`)
+    const status = `String(orderId) === process.env.DECLINED_ORDER ? "declined" : "paid"`
+    NodeFs.writeFileSync(jobsFile, source.replace(`, "paid"),`, `, ${status}),`))
+    yield* paste("NODE_ENV=production npm run build")
+    return directory
+  }).pipe(Scope.provide(buildScope), Effect.runPromise)
+})
+
+afterAll(() => Effect.runPromise(Scope.close(buildScope, Exit.void)))
 
 /**
- * Builds the template, and starts three nodes and a browser. All tabs of the returned `context` share their
- * cookies, so they belong to one guest.
+ * Starts three nodes and a browser. All tabs of the returned `context` share their cookies, so they belong to
+ * one guest.
  */
-const startShop = Effect.fnUntraced(function* (options: { readonly declinedOrder?: number } = {}) {
-  const { directory, paste: runInShell } = yield* Shell.open([], [`${Command.root}/node_modules/.bin`])
-  Template.copyTo(directory)
-  if (options.declinedOrder !== undefined) declineOrder(directory, options.declinedOrder)
-  yield* runInShell("NODE_ENV=production npm run build")
-
+const startShop = Effect.fnUntraced(function* (env: { readonly DECLINED_ORDER?: string } = {}) {
   const base = yield* Effect.orDie(Ports.reserve((from) => ClusterPlan.portsFrom(from, 3)))
   const timing = ["--election-timeout", "2000", "--heartbeat", "200"]
-  const cluster = yield* Command.start(
-    ["up", "--program", "bundle/main.mjs", "--base-port", `${base}`, ...timing],
-    "",
-    {
-      shell: 'cd "$DIRECTORY" && exec "$@"',
-      env: { DIRECTORY: directory }
-    }
-  )
+  const flags = ["--directory", yield* Command.temporaryDirectory, "--base-port", `${base}`, ...timing]
+  const cluster = yield* Command.start(["up", "--program", `${project}/bundle/main.mjs`, ...flags], "", {
+    env
+  })
   yield* cluster.waitForOutput(/leader n\d /)
   const leader = Number(/leader n(\d) /.exec(cluster.stdout())![1])
   const follower = 1 + (leader % 3)
@@ -413,7 +420,7 @@ Command.scenario("a second click gives a seat back, even before its hold is conf
 
 Command.scenario("after many orders, a declined payment is in view beside the button Buy", () =>
   Effect.gen(function* () {
-    const { context, leaderUrl, stop } = yield* startShop({ declinedOrder: 7 })
+    const { context, leaderUrl, stop } = yield* startShop({ DECLINED_ORDER: "7" })
     yield* Effect.promise(async () => {
       const { page } = await openTab(context, leaderUrl)
       await page.setViewportSize(laptop)
