@@ -107,6 +107,7 @@ export const start = Effect.gen(function* () {
       "npm_config_prefer_offline=true",
       "pnpm_config_prefer_offline=true",
       "npm_config_update_notifier=false",
+      "npm_config_audit=false",
       "NO_COLOR=1"
     ])
   )
