@@ -77,6 +77,7 @@ const setUp = Effect.fnUntraced(function* ({ kind, newCount, nodeIds, oldCount }
   edit("node.ts", "  nodeId,\n", '  nodeId, config: { electionTimeout: "2 seconds" },\n')
   // Plant the bug that the guide's commands must find: the timer for the song "keyless" gets no key.
   edit("Tally.ts", "key: `vote/${song}`", 'key: song === "keyless" ? undefined : `vote/${song}`')
+  yield* shell.bundle("node.ts")
 
   const sharding = yield* Shell.page("docs/guides/machines/sharding.md")
   const split = yield* Shell.page("docs/guides/machines/split-a-group.md")

@@ -85,7 +85,8 @@ Command.scenario(
   "the guide changes the service's members, and gets its data back from a dump and from a copied directory",
   () =>
     Effect.gen(function* () {
-      const { address, directory, paste, start, untilReady, url } = yield* Shell.open(files)
+      const { address, bundle, directory, paste, start, untilReady, url } = yield* Shell.open(files)
+      yield* bundle("node.ts")
       const guide = yield* Shell.page("docs/guides/operate/service-on-raft.md")
       const startAll = Effect.tap(
         Effect.forEach([1, 2, 3], (n) => start("node.ts", `${n}`)),
@@ -148,6 +149,7 @@ Command.scenario(
   () =>
     Effect.gen(function* () {
       const examples = yield* Examples.install(files)
+      yield* examples.bundle("node.ts")
       const start = (n: number) =>
         Effect.tap(examples.start("node.ts", `${n}`), Http.awaitListening(`${examples.url(n)}/livez`))
       const nodes = yield* Effect.forEach([1, 2, 3], start, { concurrency: 3 })

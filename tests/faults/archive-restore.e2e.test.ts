@@ -15,6 +15,7 @@ import * as Command from "../support/Command.ts"
 import * as ArchivedShop from "../support/fixtures/archive/ArchivedShop.ts"
 import * as Http from "../support/Http.ts"
 import * as InProcess from "../support/InProcess.ts"
+import * as Programs from "../support/Programs.ts"
 import * as Serving from "../support/Serving.ts"
 import * as Shell from "../support/Shell.ts"
 
@@ -146,25 +147,29 @@ Command.scenario(
 Command.scenario(
   "a SQL machine without the autopilot waits after each loss of all disks, and restore brings back every archived write",
   () =>
-    loseEverythingTwice({
-      start: ({ directory, httpPort, id }, { archive, specs, restore }) =>
-        ArchivedShop.start(
-          archive,
-          {
+    Effect.flatMap(Programs.bundle(ArchivedShop.program), (program) =>
+      loseEverythingTwice({
+        start: ({ directory, httpPort, id }, { archive, specs, restore }) => {
+          const members = Object.fromEntries(specs.map((each) => [each.id, `127.0.0.1:${each.peerPort}`]))
+          const http = `127.0.0.1:${httpPort}`
+          const options = JSON.stringify({
             nodeId: id,
-            members: Object.fromEntries(specs.map((each) => [each.id, `127.0.0.1:${each.peerPort}`])),
+            members,
             directory,
-            http: `127.0.0.1:${httpPort}`,
+            http,
             config: LongTimeouts.config
-          },
-          restore
-        ),
-      // Each value is the seat of one order in the shop.
-      write: (url, value) =>
-        run("sql", "--write", `INSERT INTO orders VALUES ('${value}', 1, '')`, "--endpoint", url),
-      read: (url) =>
-        Effect.map(run("sql", "SELECT seat FROM orders", "--endpoint", url), ({ outputLines }) =>
-          outputLines.join()
-        )
-    })
+          })
+          return Command.start([archive, options, ...(restore === undefined ? [] : [restore])], "", {
+            program
+          })
+        },
+        // Each value is the seat of one order in the shop.
+        write: (url, value) =>
+          run("sql", "--write", `INSERT INTO orders VALUES ('${value}', 1, '')`, "--endpoint", url),
+        read: (url) =>
+          Effect.map(run("sql", "SELECT seat FROM orders", "--endpoint", url), ({ outputLines }) =>
+            outputLines.join()
+          )
+      })
+    )
 )

@@ -10,6 +10,7 @@ import * as Admin from "@effect-raft/node/Admin"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 import { expect } from "@effect/vitest"
+import * as Cache from "effect/Cache"
 import * as Context from "effect/Context"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -20,6 +21,7 @@ import * as NodePath from "node:path"
 import * as LongTimeouts from "../../tools/vitest/LongTimeouts.ts"
 import * as Command from "../support/Command.ts"
 import * as Http from "../support/Http.ts"
+import * as Programs from "../support/Programs.ts"
 import { machines, Memory, Sql } from "./upgrade/Machines.ts"
 
 const nodeIds = ["n1", "n2", "n3"] as const
@@ -54,6 +56,11 @@ export const make = Effect.fnUntraced(function* (
   const urlOf = (nodeId: NodeId) => `http://${httpAddresses[nodeId]}`
   /** The processes that should be running. `stop` removes a process before it sends the signal. */
   const running = new Map<NodeId, Command.Running>()
+  /** The bundle of the program from each of the two checkouts. */
+  const bundles = yield* Cache.make({
+    capacity: 2,
+    lookup: (checkout: string) => Programs.bundle(NodePath.join(checkout, "tests/release/upgrade", program))
+  })
   const unexpectedStop = yield* Deferred.make<never, Error>()
 
   /** Starts a node, and waits until it is ready. Fails if any node stops unexpectedly in the meantime. */
@@ -67,7 +74,7 @@ export const make = Effect.fnUntraced(function* (
       config: { ...config, ...extraConfig }
     }
     const node = yield* Command.start([nodeId, JSON.stringify(options), runnerAddresses[nodeId]], "", {
-      program: NodePath.join(checkout, "tests/release/upgrade", program)
+      program: yield* Cache.get(bundles, checkout)
     })
     running.set(nodeId, node)
     const reportIfUnexpected = (code: number | string) =>

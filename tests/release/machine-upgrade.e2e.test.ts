@@ -17,6 +17,7 @@ import { join } from "node:path"
 import * as Admin from "@effect-raft/node/Admin"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import { addresses, type Running, start, temporaryDirectory } from "../support/Command.ts"
+import * as Programs from "../support/Programs.ts"
 import { Seats, SeatsV0 } from "../support/fixtures/SeatVersions.ts"
 import { specificOf } from "@effect-raft/core/RaftError"
 
@@ -37,6 +38,7 @@ const timeBetweenSales = "15 millis"
 
 /** Reserves addresses and a directory for three nodes. No node runs until the test calls `deploy`. */
 const makeCluster = Effect.gen(function* () {
+  const program = yield* Programs.bundle(join(import.meta.dirname, "machine-upgrade/node.ts"))
   const root = yield* temporaryDirectory
   const [members, clientAddresses, httpAddresses] = yield* Effect.all([addresses, addresses, addresses])
   /** The latest process of each node. */
@@ -82,9 +84,7 @@ const makeCluster = Effect.gen(function* () {
       http: httpAddresses[nodeId],
       config
     }
-    const node = yield* start([`${version}`, JSON.stringify(options)], "", {
-      program: join(import.meta.dirname, "machine-upgrade/node.ts")
-    })
+    const node = yield* start([`${version}`, JSON.stringify(options)], "", { program })
     running.set(nodeId, node)
     started.push(node)
     yield* until(

@@ -22,11 +22,11 @@ import * as Fiber from "effect/Fiber"
 import { scale } from "../../tools/vitest/Scale.ts"
 import * as Command from "../support/Command.ts"
 import * as Http from "../support/Http.ts"
+import * as InProcess from "../support/InProcess.ts"
+import * as Programs from "../support/Programs.ts"
 import { current, install, oldest, previous } from "./NodeVersions.ts"
 import * as Serving from "../support/Serving.ts"
 import * as Shell from "../support/Shell.ts"
-
-const program = NodePath.resolve(import.meta.dirname, "node-versions/node.ts")
 
 /** The helpers take a node's index in the cluster. */
 const n1 = 0
@@ -41,6 +41,7 @@ const failureExitCode = 1
 
 /** Starts three nodes with one version of Node, and returns the helpers that operate them. */
 const startCluster = Effect.fnUntraced(function* (firstVersion: string) {
+  const program = yield* Programs.bundle(NodePath.join(import.meta.dirname, "node-versions/node.ts"))
   const specs = yield* Serving.nodeSpecs(3)
   const root = yield* Command.temporaryDirectory
   const archive = `file:${yield* Command.temporaryDirectory}`
@@ -98,9 +99,9 @@ const startCluster = Effect.fnUntraced(function* (firstVersion: string) {
 
   /** Runs the CLI, which must succeed. Returns its output. */
   const runCli = Effect.fnUntraced(function* (args: ReadonlyArray<string>) {
-    const { code, stderr, stdout } = yield* Command.run(args)
-    expect(code, stderr).toBe(0)
-    return stdout
+    const { code, errorLines, outputLines } = yield* InProcess.run(args)
+    expect(code, errorLines.join("\n")).toBe(0)
+    return outputLines.join("\n")
   })
 
   /** Runs a subcommand of the CLI against the cluster. */

@@ -34,6 +34,7 @@ import * as MixedCluster from "./MixedCluster.ts"
 import * as Outcomes from "./Outcomes.ts"
 import * as Orders from "./upgrade/Orders.ts"
 import * as Http from "../support/Http.ts"
+import * as Programs from "../support/Programs.ts"
 import * as Serving from "../support/Serving.ts"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 
@@ -129,13 +130,16 @@ describe("a rolling upgrade", () => {
   afterAll(() => NodeFs.rmSync(lastRelease, { recursive: true }))
 
   /** The options that start the CLI of the last release. Without options, that of this commit starts. */
-  const earlierCli = () => ({ program: NodePath.join(lastRelease, "packages/cli/src/main.ts") })
+  const bundleEarlierCli = () =>
+    Effect.map(Programs.bundle(NodePath.join(lastRelease, "packages/cli/src/main.ts")), (program) => ({
+      program
+    }))
 
   scenario(
     "from the last release, and a rollback of one node, lose no write of the clients that keep writing",
     () =>
       Effect.gen(function* () {
-        const earlier = earlierCli()
+        const earlier = yield* bundleEarlierCli()
         const specs = yield* Serving.nodeSpecs(3)
 
         // All three nodes start with the last release.
@@ -192,7 +196,7 @@ describe("a rolling upgrade", () => {
     "ends no lease that is being renewed, through etcd's API or by a native client of either release",
     () =>
       Effect.gen(function* () {
-        const earlier = earlierCli()
+        const earlier = yield* bundleEarlierCli()
         const specs = yield* Serving.nodeSpecs(3)
         const urls = specs.map(({ url }) => url)
         const nodes = yield* Effect.forEach(specs, (spec) => serve(spec, earlier), { concurrency: 3 })

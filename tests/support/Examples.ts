@@ -7,10 +7,12 @@
  */
 import * as NodeFs from "node:fs"
 import * as NodePath from "node:path"
+import { pathToFileURL } from "node:url"
 import * as Effect from "effect/Effect"
 import * as Ports from "@effect-raft/cli/cluster/Ports"
 import * as Command from "./Command.ts"
 import * as Http from "./Http.ts"
+import * as Programs from "./Programs.ts"
 
 /**
  * The offsets of the ports that are reserved. By convention, node n listens for its peers at 7000 + n, for
@@ -46,6 +48,12 @@ export const install = Effect.fnUntraced(function* (files: ReadonlyArray<string>
     url,
     /** Moves every number from 7000 to 7999 in a text to the new range. */
     withFreePorts,
+    /** Makes a program of the directory start faster, by replacing it with an import of its bundle. */
+    bundle: Effect.fnUntraced(function* (file: string) {
+      const program = NodePath.join(directory, file)
+      const bundled = yield* Programs.bundle(program)
+      NodeFs.writeFileSync(program, `import "${pathToFileURL(bundled).href}"`)
+    }),
     /** Starts a file of the directory with Node, and with that directory as its working directory. */
     start: (file: string, ...args: ReadonlyArray<string>) =>
       Command.start(args, "", {
