@@ -33,7 +33,7 @@ export interface Options {
    * Only the tests of memory set this. It also makes n3 collect its garbage before each report, so that the
    * report is exact.
    */
-  readonly config?: { readonly snapshotEveryBytes: number } | undefined
+  readonly config?: { readonly snapshotEveryBytes: number; readonly maxUncommittedBytes: number } | undefined
   readonly members: Record<string, string>
   /** The address of a throttling proxy in front of each member. Only connections to and from n3 use them. */
   readonly proxies: Record<string, string>

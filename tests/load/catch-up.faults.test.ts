@@ -4,10 +4,9 @@
  * and makes all writes, and n3 is the node that falls behind.
  *
  * The first tests use the default settings. n3 catches up over a slow link, under steady writes, with a state
- * of 64 MiB. With `TEST_SCALE=8` the state has 512 MiB, and more than 200 MiB are written during its
- * transfer.
+ * of 48 MiB. With `TEST_SCALE=10` the state has 480 MiB, and about 200 MiB are written during its transfer.
  *
- * The last two tests measure what a returning node holds in memory, with a state of 300 MiB.
+ * The last two tests measure what a returning node holds in memory, with lower limits than by default.
  *
  * After a snapshot, a node _retains_ the compacted entries on disk, so that a peer can catch up without a
  * snapshot. It does so only if more than an eighth of the volume is free. So these tests need that much free
@@ -26,12 +25,12 @@ import * as Shell from "../support/Shell.ts"
 import { portOf, startProxy } from "../support/ThrottlingProxy.ts"
 import type { Options, Order } from "./catch-up-node.ts"
 
-const stateMebibytes = scaled(64, 64)
+const stateMebibytes = scaled(48, 48)
 /**
  * What n3 misses while it is away. It is more than a leader has in memory, so the leader must read retained
  * entries. And it is less than the state, or the leader would prefer to send a snapshot.
  */
-const missedMebibytes = Math.min(100, scaled(40, 40))
+const missedMebibytes = Math.min(100, scaled(32, 32))
 /** The speed of n3's slow link. It is faster than the steady writes, or n3 could never catch up. */
 const linkMebibytesPerSecond = 9
 const steadyWrites: Order = { mebibytesPerSecond: 4 }
@@ -178,7 +177,7 @@ for (const kind of ["LevelDB", "SQL"] as const)
         yield* cluster.electN1
         yield* cluster.write(stateMebibytes)
         yield* cluster.order(steadyWrites)
-        const healthyOutput = yield* cluster.captureLeaderOutput(cluster.awaitWrites(scaled(160)))
+        const healthyOutput = yield* cluster.captureLeaderOutput(cluster.awaitWrites(scaled(64)))
         yield* report(`before: ${describeLatency(healthyOutput)}`)
 
         // n3 loses its data, and its link becomes slow. One snapshot must suffice, although writes continue.
@@ -194,13 +193,8 @@ for (const kind of ["LevelDB", "SQL"] as const)
         yield* report(`during the transfer: ${writtenMebibytes} MiB written, ${describeLatency(transfer)}`)
         expect.soft(writtenMebibytes).toBeGreaterThan(0.4 * stateMebibytes)
 
-        // n3 is away for a while, and catches up from the entries that the leader has retained.
-        yield* cluster.kill("n3")
-        yield* cluster.write(missedMebibytes)
-        yield* catchUp(`missed ${missedMebibytes} MiB`, 0)
-
-        // The same must work if the leader has restarted meanwhile, and has to find those entries on its
-        // disk.
+        // n3 is away for a while, and catches up from the entries that the leader has retained. The leader
+        // restarts meanwhile, so it has to find those entries on its disk.
         yield* cluster.kill("n3")
         yield* cluster.write(missedMebibytes)
         yield* cluster.kill("n1")
@@ -218,20 +212,20 @@ for (const kind of ["LevelDB", "SQL"] as const)
       })
   )
 
-/** How much log the nodes of the following tests apply between two snapshots. */
-const snapshotEveryMebibytes = 8
+/** The limits of the nodes in the following tests. They are low, so that a short absence exceeds them. */
+const lowLimits = { snapshotEveryBytes: 8 * 2 ** 20, maxUncommittedBytes: 16 * 2 ** 20 }
 
 /**
- * Starts a cluster with a state of 300 MiB, and returns a function that takes n3 through one absence: n3 is
- * killed, misses `mebibytes` of writes, and must catch up from entries, without a snapshot. That function
- * returns the peaks of n3's buffers and of its log while it caught up. With `isKilledHalfWay`, n3 is killed
- * and restarted once more when it has applied half of what it missed.
+ * Starts a cluster with a state of `initialMebibytes`, and returns a function that takes n3 through one
+ * absence: n3 is killed, misses `mebibytes` of writes, and must catch up from entries, without a snapshot.
+ * That function returns the peaks of n3's buffers and of its log while it caught up. With `isKilledHalfWay`,
+ * n3 is killed and restarted once more when it has applied half of what it missed.
  */
-const startLargeCluster = Effect.fnUntraced(function* (kind: Options["kind"]) {
-  const cluster = yield* makeCluster(kind, { snapshotEveryBytes: snapshotEveryMebibytes * 2 ** 20 })
+const startFilledCluster = Effect.fnUntraced(function* (kind: Options["kind"], initialMebibytes: number) {
+  const cluster = yield* makeCluster(kind, lowLimits)
   yield* Effect.forEach(nodeIds, cluster.start, { concurrency: "unbounded" })
   yield* cluster.electN1
-  yield* cluster.write(300)
+  yield* cluster.write(initialMebibytes)
 
   return Effect.fnUntraced(function* (
     mebibytes: number,
@@ -285,11 +279,12 @@ const startLargeCluster = Effect.fnUntraced(function* (kind: Options["kind"]) {
 
 Command.scenario("SQL: the buffers of a returning node do not grow with what it has missed", () =>
   Effect.gen(function* () {
-    const missAndCatchUp = yield* startLargeCluster("SQL")
-    const shortAbsence = yield* missAndCatchUp(140)
-    // A node that held all that it has missed would now need 140 MiB more. 50 MiB are allowed for noise.
+    const missAndCatchUp = yield* startFilledCluster("SQL", 32)
+    const shortAbsence = yield* missAndCatchUp(64)
+    // A node that held all that it has missed would now need at least 80 MiB more. 50 MiB are allowed for
+    // noise.
     for (const isKilledHalfWay of [false, true]) {
-      const longAbsence = yield* missAndCatchUp(280, { isKilledHalfWay })
+      const longAbsence = yield* missAndCatchUp(scaled(144, 144), { isKilledHalfWay })
       expect.soft(longAbsence.bufferMebibytes).toBeLessThan(shortAbsence.bufferMebibytes + 50)
     }
   })
@@ -297,11 +292,12 @@ Command.scenario("SQL: the buffers of a returning node do not grow with what it 
 
 Command.scenario("store: a returning node holds no more log than a healthy follower may", () =>
   Effect.gen(function* () {
-    const missAndCatchUp = yield* startLargeCluster("store")
-    const { logMebibytes } = yield* missAndCatchUp(280)
-    // Any follower may hold 64 MiB of unapplied entries, 16 MiB before its snapshot and 8 MiB after it, and 8
-    // MiB that were in flight. The rest of the 160 MiB is for what arrives during a snapshot, and for partly
+    // The state is so large that much of the log could arrive while n3 writes one snapshot.
+    const missAndCatchUp = yield* startFilledCluster("store", 128)
+    const { logMebibytes } = yield* missAndCatchUp(160)
+    // Any follower may hold 16 MiB of unapplied entries, 16 MiB before its snapshot and 8 MiB after it, and 8
+    // MiB that were in flight. The rest of the 112 MiB is for what arrives during a snapshot, and for partly
     // used files of 16 MiB.
-    expect(logMebibytes).toBeLessThanOrEqual(160)
+    expect(logMebibytes).toBeLessThanOrEqual(112)
   })
 )
