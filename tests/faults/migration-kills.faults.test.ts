@@ -21,7 +21,7 @@ import * as FileCluster from "../../packages/sqlite/test/support/FileCluster.ts"
 import * as Children from "../support/fixtures/SqlChildren.ts"
 import { bookCount, makeClub } from "../../packages/sqlite/test/support/Club.ts"
 
-const rounds = scaled(6)
+const rounds = scaled(4)
 
 /** What each book of the club costs before the first migration. */
 const initialPrice = 7

@@ -1,27 +1,22 @@
 /**
  * Tests that a large state in a storage engine of the user's own (`OnDiskRaft`) neither stalls a node nor
  * passes through its memory as a whole. The three nodes are real processes of `engine-node.ts`, with LevelDB
- * and the default timeouts. n1 creates the cluster with a state of 256 MiB, leads it, and writes steadily.
- * `TEST_SCALE=8` makes the state 2 GiB.
+ * and the default timeouts. n1 creates the cluster with a state of 128 MiB, leads it, and writes steadily.
+ * `TEST_SCALE=16` makes the state 2 GiB.
  */
 import { readdirSync, rmSync } from "node:fs"
 import { join } from "node:path"
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import * as Schedule from "effect/Schedule"
 import { scale } from "../../tools/vitest/Scale.ts"
 import * as Command from "../support/Command.ts"
 import * as Http from "../support/Http.ts"
 import * as Shell from "../support/Shell.ts"
 
-const seedMebibytes = 256 * scale
+const seedMebibytes = 128 * scale
 
-/** The most that a node may use for its heap and buffers, at any scale. */
-const maxHeapMegabytes = 300
-
-/** Polls twice a second until the condition holds. */
-const until = <E>(condition: Effect.Effect<boolean, E>) =>
-  Effect.repeat(condition, { until: (holds) => holds, schedule: Schedule.spaced("500 millis") })
+/** The most that a node may use for its heap and buffers, at any scale. The whole state would not fit. */
+const maxHeapMegabytes = 150
 
 const peakMegabytes = (bytes: ReadonlyArray<number>) => Math.round(Math.max(...bytes) / 1e6)
 
@@ -58,7 +53,7 @@ Command.scenario(
           Http.request("GET", `http://${http[nodeId]}/readyz`),
           ({ status }) => status === 200
         )
-        const [took] = yield* Effect.timed(until(Effect.orElseSucceed(isReady, () => false)))
+        const [took] = yield* Effect.timed(Command.until(Effect.orElseSucceed(isReady, () => false)))
         yield* Effect.log(`${name} is ready after`, took)
         return running
       })
@@ -81,7 +76,7 @@ Command.scenario(
 
       // The steady writes make the leader compact its log.
       const earlierSnapshot = findLeaderSnapshot()
-      yield* until(Effect.sync(() => findLeaderSnapshot() !== earlierSnapshot))
+      yield* Command.until(Effect.sync(() => findLeaderSnapshot() !== earlierSnapshot))
 
       // n2 is killed, and restarts with its data.
       yield* Effect.andThen(Shell.kill([n2]), start("n2", "n2 after a restart"))

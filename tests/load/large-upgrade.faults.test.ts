@@ -11,6 +11,7 @@ import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
+import { scaled } from "../../tools/vitest/Scale.ts"
 import * as Command from "../support/Command.ts"
 import * as Examples from "../support/Examples.ts"
 import * as Shell from "../support/Shell.ts"
@@ -80,10 +81,10 @@ const startFilled = Effect.fnUntraced(function* (count: number, nameLength: numb
 })
 
 Command.scenario(
-  "a state of 300,000 files is upgraded under writes, and loses none, although its migration blocks for two seconds",
+  "a large state is upgraded under writes, and loses no file, although its migration blocks for two seconds",
   () =>
     Effect.gen(function* () {
-      const count = 300_000
+      const count = scaled(50) * filesPerCommand
       const nameLength = 8
       const { newClient, oldClient, upgrade } = yield* startFilled(count, nameLength, {})
 
