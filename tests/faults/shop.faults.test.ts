@@ -35,8 +35,8 @@ import * as InProcess from "../support/InProcess.ts"
 
 /** In one round, each process is killed in turn, and then all at once. */
 const rounds = scaled(1, 1)
-/** The number of backups in all rounds together. */
-const backupCount = Math.min(10, scaled(10, 2))
+/** The number of backups in all rounds together: one before each kill, but at most ten. */
+const backupCount = Math.min(10, 4 * rounds)
 
 /** As in `examples/shop-workflow/node.ts`, node n has the base port plus n plus each of these offsets. */
 const offsetOf = { raft: 0, clients: 10, runner: 20, http: 30 }
