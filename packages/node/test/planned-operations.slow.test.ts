@@ -7,7 +7,7 @@
  * key-value store ("store"), and a storage engine under `OnDiskRaft` ("engine").
  *
  * These few cases are chosen so that one of them fails if a fix for planned operations is undone.
- * `tests/faults/planned-operations.faults.test.ts` runs all combinations.
+ * `tests/faults/planned-operations.faults.test.ts` runs every operation.
  */
 import * as Matrix from "../../../tests/support/planned/Matrix.ts"
 

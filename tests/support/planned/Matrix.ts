@@ -8,8 +8,8 @@
  * that began with a timeout. The nodes and clients are real, but the network, the disks and the time are
  * simulated.
  *
- * `tests/faults/planned-operations.faults.test.ts` runs all cases, and
- * `packages/node/test/planned-operations.slow.test.ts` runs a few.
+ * `tests/faults/planned-operations.faults.test.ts` runs the matrix, and
+ * `packages/node/test/planned-operations.slow.test.ts` runs a few of its cases.
  */
 import type { MembershipChange } from "@effect-raft/core/Membership"
 import * as MemoryClientTransport from "@effect-raft/core/internal/service/ports/MemoryClientTransport"
