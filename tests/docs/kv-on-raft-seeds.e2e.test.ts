@@ -2,18 +2,17 @@
  * Simulates examples/kv-on-raft, the key-value service of docs/tutorials/build-a-service-on-raft.md, under
  * random faults. Each run of the simulation has its own seed.
  *
- * The example as it is must pass. The other tests _plant_ a bug: they edit a copy of the server's source, and
- * expect the simulation to find the bug. The tutorial asks its reader to do the same with the first two
- * bugs.
+ * Each test _plants_ a bug: it edits a copy of the server's source, and expects the simulation to find the
+ * bug. The tutorial asks its reader to do the same with the first two bugs. The unchanged example is the
+ * simulation `kv-on-raft` of tests/simulations/Catalogue.ts.
  */
 import { readFileSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { pathToFileURL } from "node:url"
 import { RaftTest } from "@effect-raft/testing"
-import { assert, it } from "@effect/vitest"
+import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import { simulate } from "../../examples/kv-on-raft/Simulation.ts"
-import { scaled } from "../../tools/vitest/Scale.ts"
+import type { simulate } from "../../examples/kv-on-raft/Simulation.ts"
 import * as Command from "../support/Command.ts"
 import * as Examples from "../support/Examples.ts"
 
@@ -36,28 +35,6 @@ const simulateWithBug = Effect.fnUntraced(function* (runs: number, text: string,
   assert.instanceOf(failed, RaftTest.SimulationFailed, "no seed has found the bug")
   return { message: failed.message, seed: failed.report.seed, start }
 })
-
-it.effect(
-  "the service stays linearizable for 200 seeds, with changes of leader, restarts and installed snapshots",
-  () =>
-    Effect.gen(function* () {
-      const runs = scaled(200)
-      // The simulation dies if a run fails its checks.
-      const { counters, operations } = yield* simulate({ runs })
-
-      // The runs must not pass just because little has happened in them.
-      assert.isAbove(operations - counters.unknownOutcomes, 100 * runs)
-      const expectedEvents = [
-        "snapshotsInstalled", // A follower has installed a leader's snapshot.
-        "pagesRead", // A leader has read compacted entries from its disk for a follower.
-        "snapshotsCompared", // Two snapshots for the same index were compared.
-        "recoveries", // A node has started with data on its disk.
-        "depositions" // A leader has stepped down.
-      ] as const
-      for (const event of expectedEvents) assert.isAbove(counters[event], runs / 2, event)
-    }),
-  timeoutMillis
-)
 
 Command.scenario(
   "without the detection of duplicates, the tutorial's steps lead to a write that is applied twice",

@@ -65,6 +65,17 @@ const entries = {
     // A fault may abort a change, but on average at least one per run must get past the joint membership.
     mustExceed: (runs) => ({ jointChanges: runs - 1 })
   },
+  "kv-on-raft": {
+    load: async () => (await import("./KvOnRaftRuns.ts")).run,
+    mustExceed: (runs) => ({
+      knownOutcomes: 100 * runs,
+      depositions: runs / 2,
+      pagesRead: runs / 2,
+      recoveries: runs / 2,
+      snapshotsCompared: runs / 2,
+      snapshotsInstalled: runs / 2
+    })
+  },
   "slow-links": { load: async () => (await import("./SlowLinkRuns.ts")).run },
 
   // Storage
