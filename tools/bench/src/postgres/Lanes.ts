@@ -27,7 +27,7 @@ export const cases = [throughput, quietTenant]
 
 /** How many deliveries a round of each case schedules. */
 const fullSizes = { throughput: 10_000, backlog: quietTenant.backlog, quiet: 20 }
-const quickSizes = { throughput: 1000, backlog: 1000, quiet: 3 }
+const quickSizes = { throughput: 100, backlog: 100, quiet: 3 }
 type Sizes = typeof fullSizes
 
 const deliveriesPerRequest = 250

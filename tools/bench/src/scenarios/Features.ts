@@ -34,6 +34,9 @@ export const measure = Effect.fnUntraced(function* (
   }
 })
 
+/** `--quick` only shows that the jobs work, so it divides their sizes by this. */
+const quickDivisor = 25
+
 /** Node with nothing to do, which is the least that our CLI can cost. */
 const emptyNode: Program = { command: process.execPath, args: ["-e", "0"] }
 
@@ -54,8 +57,9 @@ const measureFeature = Effect.fnUntraced(function* (
 
   const variants = []
   for (const measured of cases) {
+    const size = bench.isQuick ? Math.ceil(measured.size / quickDivisor) : measured.size
     for (const [subject, server] of Object.entries(servers)) {
-      variants.push({ subject, case: measured, measure: yield* Jobs.jobs[feature](server, measured.size) })
+      variants.push({ subject, case: measured, measure: yield* Jobs.jobs[feature](server, size) })
     }
     if (feature === "cli get")
       variants.push({ subject: "node", case: measured, measure: Jobs.timeProgram(emptyNode) })
