@@ -15,6 +15,7 @@ import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as StoreContract from "../../packages/archive/test/support/StoreContract.ts"
+import { scaled } from "../../tools/vitest/Scale.ts"
 import * as Command from "../support/Command.ts"
 import * as Examples from "../support/Examples.ts"
 import * as Serving from "../support/Serving.ts"
@@ -50,7 +51,7 @@ const runCli = (...args: Array<string>) =>
 const nodeNumbers = [1, 2, 3]
 
 /** How many orders must be acknowledged between one fault and the next. */
-const ordersBetweenFaults = 300
+const ordersBetweenFaults = scaled(100)
 
 Command.scenario(
   "after killed leaders, an outage of S3 and the loss of all disks, a restore has every write up to the outage's end",

@@ -1,7 +1,7 @@
 /**
  * Tests the Helm chart in `deploy/kubernetes`, as far as that is possible without running pods. Real Helm
  * renders the chart, and the tests read the manifests. One test also applies them to a real API server, and
- * one runs the certificate script against such a server. `tests/kubernetes` has the tests that need a whole
+ * runs the certificate script against that server. `tests/kubernetes` has the tests that need a whole
  * Kubernetes cluster.
  *
  * The chart runs either our key-value store (`store=true`) or a user's application. Its `values.yaml`
@@ -90,71 +90,74 @@ const variants = [
     "podTemplate.spec.securityContext.runAsUser=,serviceAccountAnnotations.role=archiver,gracePeriodSeconds=3600000"
 ]
 
-Command.scenario(
-  "the chart passes helm lint and an API server's strict validation, and applying it again changes nothing",
-  () =>
-    Effect.gen(function* () {
-      const { kubectl } = yield* ApiServer.start(yield* Programs.startEtcd)
-      // With this label, the server warns about a pod that violates the strictest Pod Security Standard.
-      // `--warnings-as-errors` below turns that into a failure.
-      yield* Programs.eventually(
-        kubectl("label namespace default pod-security.kubernetes.io/warn=restricted")
-      )
-      for (const [index, values] of variants.entries()) {
-        const release = `shop${index}`
-        yield* Programs.run("helm", ["lint", "--strict", chart, "--set", requiredValues, "--set", values])
-        const manifests = yield* render(values, release)
-        // Rendering is deterministic.
-        expect(yield* render(values, release)).toBe(manifests)
-        const apply = "apply --server-side --validate=strict --warnings-as-errors --filename -"
-        expect(yield* kubectl(apply, manifests)).toContain(`statefulset.apps/${release}`)
-        expect(yield* kubectl("diff --server-side --filename -", manifests)).toBe("")
-      }
-    })
-)
+type Kubernetes = Effect.Success<ReturnType<typeof ApiServer.start>>
 
-Command.scenario("make-certificate.sh gives a new release an existing CA only with --reuse-ca", () =>
+/** Each variant passes `helm lint` and the server's strict validation. Applying it again changes nothing. */
+const checkVariants = Effect.fnUntraced(function* ({ kubectl }: Kubernetes) {
+  // With this label, the server warns about a pod that violates the strictest Pod Security Standard.
+  // `--warnings-as-errors` below turns that into a failure.
+  yield* Programs.eventually(kubectl("label namespace default pod-security.kubernetes.io/warn=restricted"))
+  for (const [index, values] of variants.entries()) {
+    const release = `shop${index}`
+    yield* Programs.run("helm", ["lint", "--strict", chart, "--set", requiredValues, "--set", values])
+    const manifests = yield* render(values, release)
+    // Rendering is deterministic.
+    expect(yield* render(values, release)).toBe(manifests)
+    const apply = "apply --server-side --validate=strict --warnings-as-errors --filename -"
+    expect(yield* kubectl(apply, manifests)).toContain(`statefulset.apps/${release}`)
+    expect(yield* kubectl("diff --server-side --filename -", manifests)).toBe("")
+  }
+})
+
+/** make-certificate.sh gives a new release an existing CA only with --reuse-ca. */
+const checkCertificateScript = Effect.fnUntraced(function* ({ kubeconfig, kubectl, names }: Kubernetes) {
+  const env = {
+    KUBECONFIG: kubeconfig.replace("--kubeconfig=", ""),
+    PATH: [dirname(Programs.find("kubectl")), process.env["PATH"]].join(delimiter),
+    // kubectl keeps its cache there.
+    HOME: yield* Command.temporaryDirectory
+  }
+  /** Runs the script in a directory, with this namespace as kubectl's current one. */
+  const runScript = Effect.fnUntraced(function* (directory: string, namespace: string, args: string) {
+    yield* kubectl(`config set-context --current --namespace ${namespace}`)
+    const script = `cd "${directory}" && bash "${chart}/make-certificate.sh" ${args}`
+    const { ended, stderr } = yield* Command.startProgram("bash", ["-c", script], env)
+    return { code: yield* ended, error: stderr() }
+  })
+  const readCa = (namespace: string, release: string) =>
+    kubectl(`get secret ${release}-tls --namespace ${namespace} --output jsonpath={.data.ca\\.crt}`)
+  const succeeded = { code: 0 }
+  const refused = (text: string) => ({ code: 1, error: expect.stringContaining(text) as unknown })
+  for (const namespace of ["production", "staging"]) yield* kubectl(`create namespace ${namespace}`)
+  const project = yield* Command.temporaryDirectory
+  const otherDirectory = yield* Command.temporaryDirectory
+
+  // The first run creates the CA, and the second renews the certificate with it.
+  expect(yield* runScript(project, "production", "shop")).toMatchObject(succeeded)
+  const productionCa = yield* readCa("production", "shop")
+  expect(yield* runScript(project, "production", "shop")).toMatchObject(succeeded)
+  expect(yield* readCa("production", "shop")).toBe(productionCa)
+
+  // Another namespace or another name makes a new release. Nor does the flag work without a CA to reuse.
+  expect(yield* runScript(project, "production", "votes")).toEqual(refused("add --reuse-ca"))
+  expect(yield* runScript(project, "staging", "shop")).toEqual(refused("add --reuse-ca"))
+  expect(yield* runScript(otherDirectory, "staging", "shop --reuse-ca")).toEqual(refused("no ca.key"))
+  expect(yield* runScript(project, "staging", "shop --reuse")).toMatchObject({ code: 2 })
+  expect(yield* names("secrets --all-namespaces")).toEqual(["shop-tls"])
+
+  // A new release gets its own CA in another directory, and the existing one with the flag.
+  expect(yield* runScript(otherDirectory, "staging", "shop")).toMatchObject(succeeded)
+  expect(yield* readCa("staging", "shop")).not.toBe(productionCa)
+  expect(yield* runScript(project, "production", "votes --reuse-ca")).toMatchObject(succeeded)
+  expect(yield* readCa("production", "votes")).toBe(productionCa)
+})
+
+// The two checks share a server, because it is slow to start.
+Command.scenario("an API server accepts the chart, and make-certificate.sh reuses a CA only on request", () =>
   Effect.gen(function* () {
-    const { kubeconfig, kubectl, names } = yield* ApiServer.start(yield* Programs.startEtcd)
-    const env = {
-      KUBECONFIG: kubeconfig.replace("--kubeconfig=", ""),
-      PATH: [dirname(Programs.find("kubectl")), process.env["PATH"]].join(delimiter),
-      // kubectl keeps its cache there.
-      HOME: yield* Command.temporaryDirectory
-    }
-    /** Runs the script in a directory, with this namespace as kubectl's current one. */
-    const runScript = Effect.fnUntraced(function* (directory: string, namespace: string, args: string) {
-      yield* kubectl(`config set-context --current --namespace ${namespace}`)
-      const script = `cd "${directory}" && bash "${chart}/make-certificate.sh" ${args}`
-      const { ended, stderr } = yield* Command.startProgram("bash", ["-c", script], env)
-      return { code: yield* ended, error: stderr() }
-    })
-    const readCa = (namespace: string, release: string) =>
-      kubectl(`get secret ${release}-tls --namespace ${namespace} --output jsonpath={.data.ca\\.crt}`)
-    const succeeded = { code: 0 }
-    const refused = (text: string) => ({ code: 1, error: expect.stringContaining(text) as unknown })
-    for (const namespace of ["production", "staging"]) yield* kubectl(`create namespace ${namespace}`)
-    const project = yield* Command.temporaryDirectory
-    const otherDirectory = yield* Command.temporaryDirectory
-
-    // The first run creates the CA, and the second renews the certificate with it.
-    expect(yield* runScript(project, "production", "shop")).toMatchObject(succeeded)
-    const productionCa = yield* readCa("production", "shop")
-    expect(yield* runScript(project, "production", "shop")).toMatchObject(succeeded)
-    expect(yield* readCa("production", "shop")).toBe(productionCa)
-
-    // Another namespace or another name makes a new release. Nor does the flag work without a CA to reuse.
-    expect(yield* runScript(project, "production", "votes")).toEqual(refused("add --reuse-ca"))
-    expect(yield* runScript(project, "staging", "shop")).toEqual(refused("add --reuse-ca"))
-    expect(yield* runScript(otherDirectory, "staging", "shop --reuse-ca")).toEqual(refused("no ca.key"))
-    expect(yield* runScript(project, "staging", "shop --reuse")).toMatchObject({ code: 2 })
-    expect(yield* names("secrets --all-namespaces")).toEqual(["shop-tls"])
-
-    // A new release gets its own CA in another directory, and the existing one with the flag.
-    expect(yield* runScript(otherDirectory, "staging", "shop")).toMatchObject(succeeded)
-    expect(yield* readCa("staging", "shop")).not.toBe(productionCa)
-    expect(yield* runScript(project, "production", "votes --reuse-ca")).toMatchObject(succeeded)
-    expect(yield* readCa("production", "votes")).toBe(productionCa)
+    const kubernetes = yield* ApiServer.start(yield* Programs.startEtcd)
+    yield* checkVariants(kubernetes)
+    yield* checkCertificateScript(kubernetes)
   })
 )
 

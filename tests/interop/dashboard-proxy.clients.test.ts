@@ -40,9 +40,9 @@ const startCaddy = Effect.fnUntraced(function* ({ httpPort }: Serving.NodeSpec) 
   return { host, url: `http://127.0.0.1:${port}/raft` }
 })
 
-/** Starts three nodes, and Caddy in front of n1. */
-const startCluster = Effect.gen(function* () {
-  const specs = yield* Serving.nodeSpecs(3)
+/** Starts the nodes, and Caddy in front of n1. */
+const startCluster = Effect.fnUntraced(function* (size: number) {
+  const specs = yield* Serving.nodeSpecs(size)
   const [n1] = yield* Effect.forEach(specs, serve, { concurrency: "unbounded" })
   yield* Effect.forEach(specs, ({ url }) => Http.awaitReady(url))
   const { host, url } = yield* startCaddy(specs[0]!)
@@ -51,7 +51,7 @@ const startCluster = Effect.gen(function* () {
 
 Command.scenario("the page and the files that it names load from below the proxy's path", () =>
   Effect.gen(function* () {
-    const { specs, url, visitor } = yield* startCluster
+    const { specs, url, visitor } = yield* startCluster(1)
     const { status, text: html } = yield* visitor.get("/")
     expect(status).toBe(200)
     const names = Array.from(html.matchAll(/(?:href|src)="([^"]+\.(?:css|js))"/g), ([, name]) => name!)
@@ -67,7 +67,7 @@ Command.scenario("the page and the files that it names load from below the proxy
 
 Command.scenario("the page's buttons work through the proxy, and the open page shows their effects", () =>
   Effect.gen(function* () {
-    const { visitor } = yield* startCluster
+    const { visitor } = yield* startCluster(3)
     const page = yield* visitor.openEvents
     const leader = yield* page.until(DashboardClient.leaderOf)
 
@@ -82,7 +82,7 @@ Command.scenario("the page's buttons work through the proxy, and the open page s
 
 Command.scenario("a request from another site's page is still refused behind the proxy", () =>
   Effect.gen(function* () {
-    const { host, url, visitor } = yield* startCluster
+    const { host, url, visitor } = yield* startCluster(1)
     const foreign = yield* Visitor.make(url, { host, origin: "http://other.example" })
     const refusal = { status: 403, text: expect.stringContaining("CrossSiteRequest") as string }
     expect(yield* foreign.save("greeting", "hello")).toEqual(refusal)
@@ -95,7 +95,7 @@ Command.scenario(
   "when the node is killed, the proxy ends the events, and serves them after its restart",
   () =>
     Effect.gen(function* () {
-      const { n1, specs, visitor } = yield* startCluster
+      const { n1, specs, visitor } = yield* startCluster(3)
       const page = yield* visitor.openEvents
       yield* page.until(DashboardClient.leaderOf)
 

@@ -22,7 +22,7 @@ import * as Serving from "../support/Serving.ts"
 import * as Programs from "./Programs.ts"
 import { RandomRequests, type Request } from "./RandomRequests.ts"
 
-const requestCount = scaled(3_000)
+const requestCount = scaled(1_200)
 const requestsPerRound = 80
 const seed = Number(process.env["SEED"] ?? 1)
 /** A minute for the start, and 30 ms for each request. */

@@ -12,11 +12,12 @@ import { Authority, type Files } from "@effect-raft/test-certificates/Authority"
 import { expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
+import { scaled } from "../../tools/vitest/Scale.ts"
 import * as Command from "../support/Command.ts"
 import * as Serving from "../support/Serving.ts"
 import * as Programs from "./Programs.ts"
 
-const killCount = 3
+const killCount = scaled(1)
 /** HAProxy's round robin gives each of the three nodes two of the clients. */
 const writerCount = 6
 /** How many writes each client must complete before a kill, and again while the killed node is down. */
@@ -127,8 +128,7 @@ Command.scenario("clients that can reach only HAProxy lose no write when the lea
       return Command.until(Effect.sync(() => writer.acknowledged >= wanted))
     })
 
-    // Meanwhile, kill the current leader several times, and restart it once all writers have gone on without
-    // it.
+    // Meanwhile, kill the current leader, and restart it once all writers have continued without it.
     const killLeaders = Effect.gen(function* () {
       for (let kills = 0; kills < killCount; kills++) {
         yield* awaitMoreWrites

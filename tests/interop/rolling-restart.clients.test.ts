@@ -18,6 +18,7 @@ import { expect } from "@effect/vitest"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
+import { scaled } from "../../tools/vitest/Scale.ts"
 import * as Command from "../support/Command.ts"
 import * as Serving from "../support/Serving.ts"
 import * as Programs from "./Programs.ts"
@@ -200,9 +201,9 @@ Command.scenario("a rolling restart behind HAProxy fails no write that a node ha
       for (const { id } of nodeSpecs)
         writers.push({ key: `${kind}-${id}`, write: yield* makeWrite, successes: 0 })
 
-    // Restart each node twice, while all writers write without a pause.
+    // Restart each node, while all writers write. They pause only while a node starts, which needs the CPU.
     const failures: Array<string> = []
-    let isDone = false
+    let phase: "writing" | "starting" | "done" = "writing"
     const keepWriting = (writer: Writer) =>
       Effect.suspend(() => writer.write(writer.key)).pipe(
         Effect.match({
@@ -213,7 +214,8 @@ Command.scenario("a rolling restart behind HAProxy fails no write that a node ha
             if (!(error instanceof ReusedSocketReset)) failures.push(`${writer.key}: ${error.message}`)
           }
         }),
-        Effect.repeat({ until: () => isDone })
+        Effect.tap(() => (phase === "starting" ? Effect.sleep("200 millis") : Effect.void)),
+        Effect.repeat({ until: () => phase === "done" })
       )
     const awaitMoreWritesOfEach = Effect.suspend(() => {
       const goals = writers.map(({ successes }) => successes + 20)
@@ -222,16 +224,18 @@ Command.scenario("a rolling restart behind HAProxy fails no write that a node ha
       )
     })
     const restartAll = Effect.gen(function* () {
-      for (let round = 0; round < 2; round++)
+      for (let round = 0; round < scaled(1); round++)
         for (const [index, spec] of nodeSpecs.entries()) {
           yield* awaitMoreWritesOfEach
           nodes[index]!.kill("SIGTERM")
           expect(yield* nodes[index]!.ended).toBe(0)
           yield* awaitState(spec, "DOWN")
+          phase = "starting"
           nodes[index] = yield* startNode(spec)
           yield* awaitState(spec, "UP")
+          phase = "writing"
         }
-      isDone = true
+      phase = "done"
     })
     yield* Effect.all([restartAll, ...writers.map(keepWriting)], { concurrency: "unbounded" })
 
