@@ -35,7 +35,7 @@ const loadSwitch = (page: Page, position: "on" | "off") =>
 
 describe("on the dashboard of effect-raft up, a user can kill the leader, write a key, switch the sample load and cut a link", () => {
   it("with the mouse", async ({ open }) => {
-    const page = await open(url)
+    const page = await open(url, { reducedMotion: "no-preference" })
     const press = (name: string) => page.getByRole("button", { name, exact: true }).click()
 
     // Kill the leader.

@@ -136,10 +136,8 @@ const press = async (page: Page, name: string) => {
 const clickInDialog = (page: Page, name: string) =>
   page.getByRole("dialog").getByRole("button", { name }).click()
 
-// These two looks cover both widths and both color schemes. They are tested first, because they need the
-// failed order, which the next test retries.
-const [, darkDesktop, lightPhone] = looks
-it.for([darkDesktop, lightPhone])(
+// The looks are tested first, because they need the failed order, which the next test retries.
+it.for(looks)(
   "the list and a workflow's details fit the screen and are accessible: width $width, $colorScheme",
   async (look, { open }) => {
     const page = await open(`${url}#workflows`, look)

@@ -12,6 +12,7 @@ import type { AxeResults } from "axe-core"
 import { type BrowserContextOptions, chromium, type Page, type ViewportSize } from "playwright-core"
 import { assert, expect, inject, test } from "vitest"
 import * as Chromium from "../../tools/vitest/Chromium.ts"
+import { scale } from "../../tools/vitest/Scale.ts"
 
 declare module "vitest" {
   interface ProvidedContext {
@@ -28,14 +29,16 @@ export const phone = { width: 390, height: 844 }
 
 /**
  * The combinations of screen and color scheme in which pages are checked. `width` is a label for a test's
- * title, and the other fields are options for `open`.
+ * title, and the other fields are options for `open`. The first two cover both screens and both schemes, so
+ * the others need a `TEST_SCALE` above 1.
  */
-export const looks = [
-  { width: "1440", viewport: desktop, colorScheme: "light" },
+const allLooks = [
   { width: "1440", viewport: desktop, colorScheme: "dark" },
   { width: "390", viewport: phone, colorScheme: "light", deviceScaleFactor: 2, hasTouch: true },
+  { width: "1440", viewport: desktop, colorScheme: "light" },
   { width: "390", viewport: phone, colorScheme: "dark", deviceScaleFactor: 2, hasTouch: true }
 ] as const
+export const looks = scale > 1 ? allLooks : allLooks.slice(0, 2)
 
 interface OpenOptions extends BrowserContextOptions {
   /** The error statuses that the test provokes on purpose. */
@@ -48,7 +51,8 @@ interface OpenOptions extends BrowserContextOptions {
  * - `args` are the command-line flags of Chromium.
  * - `browser` is one Chromium for all tests of a file.
  * - `open(address, options)` loads a page in a new browser context, which is closed after the test. A
- *   relative address is resolved against `pageUrl`. The default screen is `desktop`.
+ *   relative address is resolved against `pageUrl`. The default screen is `desktop`. Motion is reduced by
+ *   default, because without a GPU the dashboard's endless animation keeps the browser busy.
  */
 export const it = test
   .extend("args", { scope: "file" }, ["--disable-gpu"])
@@ -70,7 +74,7 @@ export const it = test
       { expectedStatuses = [], ...options }: OpenOptions = {}
     ): Promise<Page> => {
       const { href, origin } = new URL(address, inject("pageUrl"))
-      const context = await browser.newContext({ viewport: desktop, ...options })
+      const context = await browser.newContext({ viewport: desktop, reducedMotion: "reduce", ...options })
       const page = await context.newPage()
       page.setDefaultTimeout(Chromium.timeoutMillis)
       pages.push(page)
@@ -121,9 +125,9 @@ const axeRuleTags = ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa", "be
 export const checkAccessibility = async (page: Page): Promise<void> => {
   const width = await page.evaluate(() => document.documentElement.scrollWidth)
   assert.strictEqual(width, page.viewportSize()?.width, "the page scrolls sideways")
-  await page.evaluate(axeScript)
+  if (!(await page.evaluate(() => "axe" in window))) await page.evaluate(axeScript)
   const { violations } = await page.evaluate<AxeResults>(
-    `axe.run({ runOnly: ${JSON.stringify(axeRuleTags)} })`
+    `axe.run({ runOnly: ${JSON.stringify(axeRuleTags)}, resultTypes: ["violations"] })`
   )
   assert.deepStrictEqual(
     violations.flatMap(({ id, nodes }) => nodes.map(({ html }) => `${id}: ${html}`)),

@@ -12,6 +12,7 @@ import { it } from "../../../tests/support/Browser.ts"
 import type { Page } from "playwright-core"
 import { assert, describe, expect } from "vitest"
 import { timeoutMillis } from "../../../tools/vitest/Chromium.ts"
+import { scaled } from "../../../tools/vitest/Scale.ts"
 import * as Address from "../src/Address.ts"
 import { stateOf } from "./browser/stateOf.ts"
 
@@ -80,7 +81,7 @@ const eventfulRun = (seed: number): SimulatedRun.Run => {
 /** A time after the last act of an `eventfulRun`, which is at 5,830 ms. */
 const afterActsMillis = 7_000
 
-const seedCount = 20
+const seedCount = scaled(nodes.length)
 
 describe("a link", () => {
   it("that is copied after a write and a crash gives the same run in another page and in Node", async ({

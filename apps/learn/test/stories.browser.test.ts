@@ -16,11 +16,16 @@ const button = (page: Page, name: string) => page.getByRole("button", { name, ex
 /** The page ignores any time beyond this between two frames (see `src/main.tsx`). */
 const maxFrameMillis = 100
 
-/** Advances the fake clock until the page stops playing. */
+/** Without this, "Next" jumps to the end of a section instead of playing it. */
+const withMotion = { reducedMotion: "no-preference" } as const
+
+/** Advances the fake clock until the page stops playing. To save frames, it skips ahead after each. */
 const playOut = async (page: Page): Promise<void> => {
   const state = await stateOf(page)
-  do await page.clock.fastForward(maxFrameMillis)
-  while (await state.evaluate(({ isPlaying }) => isPlaying.value))
+  do {
+    await page.clock.fastForward(maxFrameMillis)
+    await state.evaluate(({ tick }, millis) => tick(millis), 9 * maxFrameMillis)
+  } while (await state.evaluate(({ isPlaying }) => isPlaying.value))
 }
 
 /** The number of the section that the page marks as current, from 1. */
@@ -58,7 +63,7 @@ it("on a phone, Next leads through a story to the next one, and the menu leads t
   open
 }) => {
   const [story, next] = stories
-  const page = await open(`#${story!.name}`, { viewport: phone })
+  const page = await open(`#${story!.name}`, { ...withMotion, viewport: phone })
   await page.clock.install()
   for (let section = 1; section < story!.sectionCount; section++) {
     await button(page, "Next").click()
@@ -73,13 +78,13 @@ it("on a phone, Next leads through a story to the next one, and the menu leads t
 })
 
 it("a story opens at the moment that its first section describes", async ({ open }) => {
-  const page = await open("", { reducedMotion: "reduce" })
+  const page = await open("")
   // The first section of the first story says that n1 leads. At time 0 it is still a follower.
   await page.locator(".logs li", { hasText: "n1 leader" }).waitFor()
 })
 
 it("a node is called a pre-candidate during its pre-vote, and a candidate after it", async ({ open }) => {
-  const page = await open("#first-election", { reducedMotion: "reduce" })
+  const page = await open("#first-election")
   for (const role of ["pre-candidate", "candidate"]) {
     await button(page, "Next").click()
     await page.locator(".logs li", { hasText: `n1 ${role}` }).waitFor()
@@ -109,7 +114,7 @@ it("Play replays a changed story from its start, but an action without any effec
 })
 
 it("a reload shows the same section, while it plays and after it has come to rest", async ({ open }) => {
-  const page = await open("#figure-8")
+  const page = await open("#figure-8", withMotion)
   const shownMillis = async () => (await stateOf(page)).evaluate(({ atMillis }) => atMillis.value)
   // While the clock stands still, a section stays at its beginning.
   await page.clock.install({ time: 0 })
@@ -130,8 +135,7 @@ it("a reload shows the same section, while it plays and after it has come to res
 it("a section links to the source of its rule, and the back button returns to that section", async ({
   open
 }) => {
-  // With reduced motion, a click on a section shows its result at once, instead of playing it.
-  const page = await open("", { reducedMotion: "reduce" })
+  const page = await open("")
 
   // Choose the third section of the second story. `.said` lists the messages that it has sent.
   await page.getByRole("link", { name: "2 Election" }).click()
@@ -147,7 +151,7 @@ it("a section links to the source of its rule, and the back button returns to th
 })
 
 it("a script of the library's tests, chosen on the page More, plays like a story", async ({ open }) => {
-  const page = await open("")
+  const page = await open("", withMotion)
   await page.getByRole("link", { name: "More" }).click()
   await page.getByRole("link", { name: /^Figure 7/ }).click()
   await page.getByRole("heading", { name: /^Figure 7/ }).waitFor()
@@ -195,7 +199,7 @@ describe("the buttons that change a story", () => {
 describe("the keyboard alone", () => {
   it("leads through a story to the next one", async ({ open }) => {
     const [story, next] = stories
-    const page = await open(`#${story!.name}`)
+    const page = await open(`#${story!.name}`, withMotion)
     await page.clock.install()
     await tabTo(page, "Next")
     for (let section = await currentSection(page); section < story!.sectionCount; section++) {
