@@ -254,7 +254,9 @@ const makeHttpRequests = (target: Target, validCommand: Call) => {
   const oddHeaders = headerNames.flatMap((name) =>
     oddBytes.flatMap((odd) => {
       const value = name === "cookie" ? `session=${odd}` : odd
-      return routes.map((route) => toCompleteRequest(route, { [name]: value }))
+      // An unknown protocol gets an ordinary answer, after which only `close` ends the connection.
+      const closing = name === "upgrade" ? { connection: "upgrade, close" } : {}
+      return routes.map((route) => toCompleteRequest(route, { ...closing, [name]: value }))
     })
   )
   // Every route is asked to upgrade to HTTP/2 and to a WebSocket, although only one supports the latter. The
