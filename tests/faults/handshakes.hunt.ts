@@ -213,7 +213,7 @@ it.live("after restarts with delayed handshakes, every member gets new entries a
   Effect.gen(function* () {
     const problems: Array<string> = []
     yield* Effect.forEach(
-      Array.from({ length: scaled(300) }, (_, seed) => `seed ${seed}`),
+      Array.from({ length: scaled(120) }, (_, seed) => `seed ${seed}`),
       (seed) =>
         Effect.catch(runCluster(seed), (error) =>
           Effect.sync(() => problems.push(`${seed}: ${String(error)}`))

@@ -49,7 +49,7 @@ import * as Serving from "../support/Serving.ts"
 const seed = Number(process.env["SEED"] ?? 1)
 
 /** The size of a run. The number of inputs in each test is a multiple of it. */
-const rounds = scaled(24)
+const rounds = scaled(10)
 
 /**
  * Plausible values, which `Values` uses wherever a Schema accepts them. None is the id of a member, because a

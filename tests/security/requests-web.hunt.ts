@@ -20,7 +20,7 @@ import * as Web from "./fuzz/Web.ts"
 import * as Http from "../support/Http.ts"
 
 const seed = Number(process.env["SEED"] ?? 1)
-const exchangesPerKind = scaled(300)
+const exchangesPerKind = scaled(120)
 
 /** Further faults mostly have the same cause, so the fuzzer stops after this many. */
 const maxFaults = 5

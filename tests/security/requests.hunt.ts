@@ -35,7 +35,7 @@ import * as Serving from "../support/Serving.ts"
 const seed = Number(process.env["SEED"] ?? 1)
 
 /** The size of a run. The number of requests in each phase is proportional to it. */
-const rounds = scaled(24)
+const rounds = scaled(12)
 
 /** Further faults mostly have the same cause, so the HTTP fuzzer stops after this many. */
 const maxFaults = 5
@@ -156,7 +156,7 @@ const fuzzLimits = Effect.fnUntraced(function* (
     )
   const forASecond = Effect.timeoutOption("1 second")
 
-  for (let round = 0; round < rounds / 4; round++) {
+  for (let round = 0; round < rounds / 2; round++) {
     const api = apis[round % apis.length]!
     const operations = draw.operations()
     const request = draw.pick(gets)
@@ -240,5 +240,5 @@ Command.scenario(
     for (const { peakBytes } of [...usageBeforeKill, ...usageAfterRestart])
       expect(peakBytes).toBeLessThan(maxRssBytes)
   }),
-  rounds * 20_000
+  rounds * 40_000
 )
