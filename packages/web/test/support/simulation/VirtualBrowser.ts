@@ -26,14 +26,21 @@ export const override = (target: object, properties: object) =>
     )
   )
 
+const uuidBytes = 16
+
 /** Gives pages the simulation's clock, task queue and random numbers, until the Scope closes. */
 export const install = Effect.fnUntraced(function* (rng: Rng): Effect.fn.Return<void, never, Scope.Scope> {
   const dispatcher = (yield* Scheduler.Scheduler).makeDispatcher()
   // An empty Context yields Effect's default Clock, which is the object that the pages' fibers use.
   yield* override(Context.get(Context.empty(), Clock.Clock), yield* Clock.Clock)
   yield* override(Math, { random: () => rng.next() })
-  // Unlike the real function, this one returns a new array. That is enough for the page's `makeUuid`.
-  yield* override(crypto, { getRandomValues: (bytes: Uint8Array) => bytes.map(() => rng.below(256)) })
+  // Only the bytes of a page's `makeUuid` come from the seed. The core's `Entropy` calls this function too,
+  // to refill a pool that outlives the run, and that later tests in this process draw from.
+  const fillSecurely = crypto.getRandomValues.bind(crypto)
+  yield* override(crypto, {
+    getRandomValues: (bytes: Uint8Array<ArrayBuffer>) =>
+      bytes.length === uuidBytes ? bytes.map(() => rng.below(256)) : fillSecurely(bytes)
+  })
   // Effect's default scheduler continues fibers through `setImmediate`.
   yield* override(globalThis, {
     setImmediate: (task: () => void) => {
