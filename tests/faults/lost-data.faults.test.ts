@@ -54,6 +54,12 @@ const onFailingDisk = (faultFile: string) => ({
   env: { FAILING_DISK: faultFile }
 })
 
+/** Creates `faultFile` by a rename, so that a concurrent fsync can't find it still empty. */
+const breakDisk = (faultFile: string, code: string) => {
+  NodeFs.writeFileSync(`${faultFile}.new`, code)
+  NodeFs.renameSync(`${faultFile}.new`, faultFile)
+}
+
 describe("a follower whose disk fails, or a leader whose disk is full,", () => {
   scenario("stops, reports why, and has every acknowledged write after a restart", () =>
     Effect.gen(function* () {
@@ -81,7 +87,7 @@ describe("a follower whose disk fails, or a leader whose disk is full,", () => {
         yield* InProcess.run(["transfer", "--to", leader.id, "--endpoint", first.url])
 
         // Break the disk. The writes succeed, and the victim exits with one error message.
-        NodeFs.writeFileSync(faultFile, code)
+        breakDisk(faultFile, code)
         yield* putFive(second, `while-${code}`)
         expect(yield* node.ended).toBe(1)
         const errorLines = node
@@ -128,7 +134,7 @@ describe("a node", () => {
         yield* Http.awaitReady(victim.url)
 
         // Make the fsyncs hang, and keep writing until the victim notices.
-        NodeFs.writeFileSync(faultFile, "HANG")
+        breakDisk(faultFile, "HANG")
         const isStalled = Effect.map(statusOf(victim), ({ health }) => health.state === "DiskStalled")
         yield* until(Effect.andThen(putFive(first, "while"), isStalled))
 
