@@ -9,6 +9,9 @@
  */
 export const accepted: Readonly<Record<string, ReadonlyArray<string>>> = {
   "31f6adde3": [
+    "core/Groups.Service()(definition).machine.__@unifySymbol.layerJobs(options) has changed from JobsOptions<Job> to JobsOptions<Job> & { readonly lanes?: (Lanes & CheckLanes<Lanes, Job>) | undefined; }",
+    "core/StateMachine.implement(handlers).apply() has changed from K & keyof Results to K",
+    'core/StateMachine.implement(handlers).apply() has changed from nothing to Record<keyof Methods<C, "commands">, unknown>',
     'archive/Archive.Archive.layer(node).Service.resumeSchedule() has a type argument that has changed from void to { readonly resumed: boolean; readonly stillPaused: readonly { readonly paused?: "All" | readonly string[]; readonly pausedLanes?: readonly { readonly name: string; readonly lane: string | null; }[]; readonly tasksPaused?: boolean; readonly machine: string; }[]; }',
     "core/Contract.merge(parts) has changed from Parts to Parts & NoInfer<{ readonly [At in keyof Parts]: KnownFields<Parts[At]>; }>",
     "core/Groups.Service()(definition).machine.layerJobs(options) has changed from JobsOptions<Job> to JobsOptions<Job> & { readonly lanes?: (Lanes & CheckLanes<Lanes, Job>) | undefined; }",
