@@ -138,7 +138,11 @@ const entries = {
   },
 
   // The other packages
-  archive: { load: async () => (await import("../../packages/archive/test/support/ArchiveRuns.ts")).run },
+  archive: {
+    load: async () => (await import("../../packages/archive/test/support/ArchiveRuns.ts")).run,
+    // A former leader's last segment began before its successors' backups, where an export did not find it.
+    regressionSeeds: [710612729]
+  },
   autopilot: {
     load: async () => (await import("../../packages/node/test/support/AutopilotRuns.ts")).run,
     rareSeeds: [5, 7, 8],

@@ -46,6 +46,16 @@ interface Term {
 const hasRecentlyEnded = (term: Term | undefined, nowMillis: number): boolean =>
   term?.endedMillis !== undefined && nowMillis - term.endedMillis < recentLeaderMillis
 
+/**
+ * An overtaken uploader must not continue. Its next segment would begin long before the newest backup, where
+ * readers don't look for the end of the history (see `Listing`), so an export would lack the last writes. If
+ * the archive can't tell, the upload is still worth trying.
+ */
+const isOvertaken = (uploader: Uploader.Uploader): Effect.Effect<boolean> =>
+  Effect.catch(uploader.isOvertaken, ({ message }) =>
+    Effect.as(Effect.logWarning(`Cannot list the backups before the last upload: ${message}`), false)
+  )
+
 export const make = ({ isNewCluster, node, problems, readHistory, requests, settings, tail }: Parts) => {
   const source = node["~archive"]
   /** This node's current or most recent term as the leader. It is kept after it has ended, for `finish`. */
@@ -108,7 +118,8 @@ export const make = ({ isNewCluster, node, problems, readHistory, requests, sett
     yield* awaitLastWrites
     // A node that has only just been elected may have no uploader yet, or only one from a term long ago.
     const recentUploader = hasRecentlyLed ? latestTerm?.uploader : undefined
-    const uploader = recentUploader ?? (yield* makeUploader)
+    const canContinue = recentUploader !== undefined && !(yield* isOvertaken(recentUploader))
+    const uploader = canContinue ? recentUploader : yield* makeUploader
     yield* uploader.finish
   })
 
