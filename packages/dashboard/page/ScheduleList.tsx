@@ -46,17 +46,36 @@ export const usePage = (
   return { page, turnTo }
 }
 
+/** The item that the user has opened, with the page and the number of changes at that moment. */
+interface OpenItem {
+  readonly id: string
+  readonly page: Page
+  readonly changeCount: number
+}
+
+/**
+ * Whether the item has left the list since the user tried a change. That change may have removed it, although
+ * its answer was lost.
+ */
+const isGoneAfterChange = (opened: OpenItem, { answer }: Page, changeCount: number): boolean => {
+  if (changeCount === opened.changeCount || answer === undefined || "problem" in answer) return false
+  return !answer.result.items.some(({ id }) => id === opened.id)
+}
+
 /**
  * While an item is open, this keeps showing the page as it was at the click. Otherwise the item's buttons
  * would move whenever an earlier timer fires.
  */
 export const ItemList = (props: {
   readonly page: Page
+  readonly changeCount: number
   readonly isFilteredByName: boolean
   readonly onShowLane: (name: string, lane: string) => void
   readonly showChange: Schedule.ShowChange
 }) => {
-  const [open, setOpen] = useState<{ readonly id: string; readonly page: Page }>()
+  const { changeCount } = props
+  const [opened, setOpened] = useState<OpenItem>()
+  const open = opened === undefined || isGoneAfterChange(opened, props.page, changeCount) ? undefined : opened
   const page = open?.page ?? props.page
   const { answer, items } = page
   if (answer === undefined) return null
@@ -74,7 +93,7 @@ export const ItemList = (props: {
           key={item.id}
           item={item}
           isOpen={item.id === open?.id}
-          onToggle={() => setOpen(item.id === open?.id ? undefined : { id: item.id, page })}
+          onToggle={() => setOpened(item.id === open?.id ? undefined : { id: item.id, page, changeCount })}
           onShowLane={(lane) => props.onShowLane(item.name, lane)}
           showChange={props.showChange}
         />
