@@ -140,7 +140,7 @@ const entries = {
   // The other packages
   archive: {
     load: async () => (await import("../../packages/archive/test/support/ArchiveRuns.ts")).run,
-    // A former leader's last segment began before its successors' backups, where an export did not find it.
+    // A deposed leader's last segment began before its successors' backups, where an export did not find it.
     regressionSeeds: [710612729]
   },
   autopilot: {
