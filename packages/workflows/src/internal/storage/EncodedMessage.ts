@@ -23,7 +23,7 @@ import {
 } from "../machine/Message.ts"
 
 import { WorkflowDeleted } from "../machine/MessageError.ts"
-import { deletedIdOf } from "../workflows/Tombstones.ts"
+import { deletedIdOf } from "../lifetimes/Tombstones.ts"
 
 type Exit = EffectReply.WithExitEncoded["exit"]
 type SignalEnvelope = Envelope.AckChunkEncoded | Envelope.InterruptEncoded

@@ -14,10 +14,24 @@ import type { ApplyMeta } from "@effect-raft/core/StateMachine"
 import type { ClusterState } from "../machine/ClusterState.ts"
 import { clockType, isTombstone, type NewRequest, type Request, Tags } from "../machine/Message.ts"
 import type { Messages } from "../machine/Messages.ts"
-import { checkNotCached, checkRetryable, deleteStep, describe, isActive, type Refusal } from "./Actions.ts"
+import {
+  checkNotCached,
+  checkRetryable,
+  deleteStep,
+  describe,
+  isActive,
+  type Refusal
+} from "../workflows/Actions.ts"
 import { addHold, addMark, isShared } from "./Holds.ts"
-import { awaitedChildrenOf, awaitsRestart, compensatingName, deferredKey, isStep, markKey } from "./Runs.ts"
-import { workflowNameOf } from "./WorkflowIndex.ts"
+import {
+  awaitedChildrenOf,
+  awaitsRestart,
+  compensatingName,
+  deferredKey,
+  isStep,
+  markKey
+} from "../workflows/Runs.ts"
+import { workflowNameOf } from "../workflows/WorkflowIndex.ts"
 
 const useAnotherKey = "Start a new workflow with another idempotency key instead"
 

@@ -6,9 +6,16 @@ import type { ApplyMeta } from "@effect-raft/core/StateMachine"
 import type { ClusterState } from "../machine/ClusterState.ts"
 import { isSettled, isWorkflowRun, type Request } from "../machine/Message.ts"
 import type { Expiry, Messages } from "../machine/Messages.ts"
-import { checkNotCached, checkRetryable, deleteStep, describe, isActive, type Refusal } from "./Actions.ts"
-import { hasDefect, outcomeOf } from "./Outcome.ts"
-import { childrenOf, isHold, parentsOf } from "./Runs.ts"
+import {
+  checkNotCached,
+  checkRetryable,
+  deleteStep,
+  describe,
+  isActive,
+  type Refusal
+} from "../workflows/Actions.ts"
+import { hasDefect, outcomeOf } from "../workflows/Outcome.ts"
+import { childrenOf, isHold, parentsOf } from "../workflows/Runs.ts"
 
 /** Both versions keep the children of unfinished workflows. Version 1 also keeps what a retry needs. */
 export const expiry =

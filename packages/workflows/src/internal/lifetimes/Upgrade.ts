@@ -19,7 +19,7 @@ import { type Request, Tags } from "../machine/Message.ts"
 import type { Messages, Moment } from "../machine/Messages.ts"
 import { addMark } from "./Holds.ts"
 import { canRunAgain } from "./Lifetimes.ts"
-import { outcomeOf } from "./Outcome.ts"
+import { outcomeOf } from "../workflows/Outcome.ts"
 
 // These numbers are a format, because they decide what each entry does.
 /** How many workflows one command gives a hold. */

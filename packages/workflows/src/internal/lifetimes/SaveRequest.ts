@@ -21,7 +21,7 @@ import * as EarlierRules from "./EarlierRules.ts"
 import * as Holds from "./Holds.ts"
 import * as Lifetimes from "./Lifetimes.ts"
 import * as Restarts from "./Restarts.ts"
-import { awaitsRestart } from "./Runs.ts"
+import { awaitsRestart } from "../workflows/Runs.ts"
 import * as Tombstones from "./Tombstones.ts"
 import * as Upgrade from "./Upgrade.ts"
 

@@ -12,8 +12,8 @@
  */
 import { isSettled, isWorkflowRun, type NewRequest, type Request, Tags } from "../machine/Message.ts"
 import type { Messages, Moment } from "../machine/Messages.ts"
-import { holdFor, markKey } from "./Runs.ts"
-import { workflowNameOf } from "./WorkflowIndex.ts"
+import { holdFor, markKey } from "../workflows/Runs.ts"
+import { workflowNameOf } from "../workflows/WorkflowIndex.ts"
 
 /** Adds a hold if a workflow has sent `duplicate` to ask for a child that someone else has started. */
 export const holdChild = (

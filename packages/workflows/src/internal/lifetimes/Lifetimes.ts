@@ -15,8 +15,8 @@
 import type { ClusterState } from "../machine/ClusterState.ts"
 import { clockType, isSettled, isTombstone, isWorkflowRun, type Request } from "../machine/Message.ts"
 import { type Expiry, type Limits, type Messages, type Moment, pastRetention } from "../machine/Messages.ts"
-import { hasDefect, outcomeOf } from "./Outcome.ts"
-import { isStep } from "./Runs.ts"
+import { hasDefect, outcomeOf } from "../workflows/Outcome.ts"
+import { isStep } from "../workflows/Runs.ts"
 
 /** Whether this is the run of a workflow that is unfinished, or has failed and can be retried. */
 export const canRunAgain = (run: Request): boolean =>

@@ -18,14 +18,18 @@ import { ReplyRefused, RetentionRefused } from "../machine/MessageError.ts"
 import type { Messages } from "../machine/Messages.ts"
 import * as QueueCommands from "../queues/QueueCommands.ts"
 import type { OfferRequest } from "../queues/QueueRecords.ts"
-import * as Actions from "./Actions.ts"
+import * as Actions from "../workflows/Actions.ts"
 import { registrationsAmong } from "./Holds.ts"
-import { outcomeOf } from "./Outcome.ts"
+import { outcomeOf } from "../workflows/Outcome.ts"
 import * as Restarts from "./Restarts.ts"
-import { awaitsRestart, compensatingName, deferredKey, parentsOf, runWithId } from "./Runs.ts"
+import { awaitsRestart, compensatingName, deferredKey, parentsOf, runWithId } from "../workflows/Runs.ts"
 import * as Tombstones from "./Tombstones.ts"
 import * as Upgrade from "./Upgrade.ts"
-import { applyAction, commands as earlierCommands, queries as earlierQueries } from "./WorkflowCommands.ts"
+import {
+  applyAction,
+  commands as earlierCommands,
+  queries as earlierQueries
+} from "../workflows/WorkflowCommands.ts"
 
 type Payload<Fields extends Schema.Struct.Fields> = Schema.Struct.Type<Fields>
 

@@ -21,10 +21,10 @@ import {
   Tags
 } from "../machine/Message.ts"
 import type { Messages, Moment } from "../machine/Messages.ts"
-import { deleteStep, describe, isActive, type Refusal } from "./Actions.ts"
+import { deleteStep, describe, isActive, type Refusal } from "../workflows/Actions.ts"
 import { addHold } from "./Holds.ts"
-import { outcomeOf } from "./Outcome.ts"
-import { holdFor, parentsOf } from "./Runs.ts"
+import { outcomeOf } from "../workflows/Outcome.ts"
+import { holdFor, parentsOf } from "../workflows/Runs.ts"
 
 // The reply is stored, so its id and body are a format. Effect never gives a reply the id 0.
 const replyId = "0"
