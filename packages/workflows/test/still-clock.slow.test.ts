@@ -12,7 +12,6 @@ import { assert, it } from "@effect/vitest"
 import { Effect, Exit, Layer, Logger, Schema, Scope } from "effect"
 import { TestClock } from "effect/testing"
 import { Activity, Workflow } from "effect/workflow"
-import { layerHashingInPlace } from "../../../tests/support/HashingInPlace.ts"
 import { ClusterMachine } from "../src/ClusterMachine.ts"
 import * as RaftRunner from "../src/RaftRunner.ts"
 
@@ -61,10 +60,7 @@ it.effect(
     const Count = Workflow.make("Count", { payload: {}, success: Schema.Int, idempotencyKey: () => "1" })
     const app = Count.toLayer(() =>
       Activity.make({ name: "count", success: Schema.Int, execute: Effect.succeed(7) })
-    ).pipe(
-      Layer.provideMerge(RaftRunner.layerMemory),
-      Layer.provideMerge([layerHashingInPlace, ClusterMachine.layerMemory])
-    )
+    ).pipe(Layer.provideMerge(RaftRunner.layerMemory), Layer.provideMerge(ClusterMachine.layerMemory))
     return Effect.map(Effect.provide(Count.execute({}), app), (count) => assert.strictEqual(count, 7))
   },
   60_000

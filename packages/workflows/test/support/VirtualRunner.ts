@@ -10,7 +10,7 @@ import * as ShardingConfig from "effect/cluster/ShardingConfig"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
-import { layerHashingInPlace } from "../../../../tests/support/HashingInPlace.ts"
+import * as HashingInPlace from "../../src/internal/storage/HashingInPlace.ts"
 import type { ClusterMachine } from "../../src/ClusterMachine.ts"
 import * as RaftClusterStorage from "../../src/RaftClusterStorage.ts"
 import type * as RaftMessageStorage from "../../src/internal/storage/RaftMessageStorage.ts"
@@ -39,7 +39,7 @@ export const layer = (
       )
     ),
     options
-  ).pipe(Layer.provideMerge(machine), Layer.provideMerge(layerHashingInPlace), Layer.orDie)
+  ).pipe(Layer.provideMerge(machine), Layer.provideMerge(HashingInPlace.layer), Layer.orDie)
 
 type AnyMethod = (...args: ReadonlyArray<unknown>) => Effect.Effect<unknown, unknown>
 

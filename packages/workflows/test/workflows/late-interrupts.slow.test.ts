@@ -10,7 +10,6 @@ import * as Schema from "effect/Schema"
 import * as Activity from "effect/workflow/Activity"
 import * as DurableClock from "effect/workflow/DurableClock"
 import * as Workflow from "effect/workflow/Workflow"
-import { layerHashingInPlace } from "../../../../tests/support/HashingInPlace.ts"
 import { ClusterMachine } from "../../src/ClusterMachine.ts"
 import * as RaftRunner from "../../src/RaftRunner.ts"
 import * as RaftWorkflows from "../../src/RaftWorkflows.ts"
@@ -46,10 +45,7 @@ it.effect.each([
           })
         })
       )
-      const app = Layer.merge(order, RaftWorkflows.layer).pipe(
-        Layer.provideMerge(RaftRunner.layerMemory),
-        Layer.provideMerge(layerHashingInPlace)
-      )
+      const app = Layer.merge(order, RaftWorkflows.layer).pipe(Layer.provideMerge(RaftRunner.layerMemory))
       const cluster = yield* RaftTest.make(ClusterMachine, { app, size: 1 })
       const call = <A, E>(effect: Effect.Effect<A, E, Layer.Success<typeof app>>) =>
         cluster.drive(Effect.provide(effect, cluster.app("n1")))

@@ -22,7 +22,7 @@ import * as DurableDeferred from "effect/workflow/DurableDeferred"
 import * as DurableQueue from "effect/workflow/DurableQueue"
 import * as Workflow from "effect/workflow/Workflow"
 import { WorkflowInstance } from "effect/workflow/WorkflowEngine"
-import { layerHashingInPlace } from "../../../../../tests/support/HashingInPlace.ts"
+import * as HashingInPlace from "../../../src/internal/storage/HashingInPlace.ts"
 import { ClusterMachine } from "../../../src/ClusterMachine.ts"
 import * as DeadRunners from "../../../src/internal/runner/DeadRunners.ts"
 import * as MemoryRunners from "../../../src/internal/runner/MemoryRunners.ts"
@@ -87,7 +87,7 @@ export const layer = (world: World) =>
     Layer.provide(Layer.provide(PersistedQueue.layer, RaftPersistedQueue.layer)),
     Layer.provideMerge(layerRunner(world.scenario)),
     Layer.provide(layerExpectedDefects),
-    Layer.provideMerge(layerHashingInPlace)
+    Layer.provideMerge(HashingInPlace.layer)
   )
 
 /**

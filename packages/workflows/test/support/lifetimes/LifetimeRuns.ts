@@ -24,7 +24,7 @@ import * as Random from "effect/Random"
 import * as References from "effect/References"
 import * as Schema from "effect/Schema"
 import * as DurableDeferred from "effect/workflow/DurableDeferred"
-import { layerHashingInPlace } from "../../../../../tests/support/HashingInPlace.ts"
+import * as HashingInPlace from "../../../src/internal/storage/HashingInPlace.ts"
 import { ClusterMachine } from "../../../src/ClusterMachine.ts"
 import * as RaftWorkflows from "../../../src/RaftWorkflows.ts"
 import * as Application from "./Application.ts"
@@ -73,7 +73,7 @@ export const run = async (seed: number) => {
   const exit = await perform(world, String(seed), seen).pipe(
     Effect.scoped,
     Random.withSeed(seed),
-    Effect.provide([RaftTest.layerClock, layerHashingInPlace, Logger.layer([])]),
+    Effect.provide([RaftTest.layerClock, HashingInPlace.layer, Logger.layer([])]),
     Effect.provideService(References.TracerEnabled, false),
     Effect.runPromiseExit
   )
