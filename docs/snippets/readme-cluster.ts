@@ -1,6 +1,6 @@
 import { Console, Effect, Layer, Schema } from "effect"
-import { Activity, Workflow } from "effect/workflow"
-import { ClusterMachine, RaftRunner } from "@effect-raft/workflows"
+import { Workflow } from "effect/workflow"
+import { ClusterMachine, RaftRunner, Step } from "@effect-raft/workflows"
 import { NodeRaft } from "@effect-raft/node"
 import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
 
@@ -11,11 +11,7 @@ const Greeting = Workflow.make("Greeting", {
 })
 
 const GreetingLive = Greeting.toLayer(({ name }) =>
-  Activity.make({
-    name: "greet",
-    success: Schema.String,
-    execute: Effect.as(Console.log("greeting"), `hello ${name}`)
-  })
+  Step.make("greet", Effect.as(Console.log("greeting"), `hello ${name}`), { success: Schema.String })
 )
 
 const node = NodeRaft.layer(ClusterMachine, {

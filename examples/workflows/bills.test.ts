@@ -1,7 +1,6 @@
-/** The bills of docs/guides/workflows/run-workflows.md, in one process without a cluster. */
+/** Tests the daily bills on one node in memory, in virtual time. */
 import { assert, it } from "@effect/vitest"
-import * as ClusterWorkflowEngine from "effect/cluster/ClusterWorkflowEngine"
-import * as TestRunner from "effect/cluster/TestRunner"
+import { ClusterMachine, RaftRunner } from "@effect-raft/workflows"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as TestClock from "effect/testing/TestClock"
@@ -24,7 +23,7 @@ const EngineThatDiesOnce = Layer.effect(
         })
     })
   })
-).pipe(Layer.provide(ClusterWorkflowEngine.layer))
+)
 
 it.effect("all customers are charged although the engine dies once, and an unsent bill is refunded", () => {
   const booked: Array<readonly [customer: string, cents: number]> = []
@@ -35,7 +34,10 @@ it.effect("all customers are charged although the engine dies once, and an unsen
     send: (customer, day) =>
       customer === "bob" ? Effect.fail("no address") : Effect.sync(() => void sent.push(day))
   })
-  const runner = EngineThatDiesOnce.pipe(Layer.provideMerge(TestRunner.layer))
+  const runner = EngineThatDiesOnce.pipe(
+    Layer.provideMerge(RaftRunner.layerMemory),
+    Layer.provide(ClusterMachine.layerMemory)
+  )
   const program = Effect.gen(function* () {
     // Wait for two charges, bob's refund and ann's bill.
     while (booked.length < 3 || sent.length < 1) yield* TestClock.adjust("2 seconds")

@@ -1,7 +1,7 @@
 /**
- * Follows the guides "Run workflows and entities", "Retry, stop or delete a workflow" and "Operate
- * workflows". Their program, examples/workflows/node.ts, runs as real processes with TLS. In it, a cron job
- * starts a workflow every ten seconds, and the workflow sends a report to an entity, which prints it.
+ * Follows the guides "Run workflows", "Retry, stop or delete a workflow" and "Operate workflows". Their
+ * program, examples/workflows/node.ts, runs as real processes with TLS. In it, a cron job starts a workflow
+ * every ten seconds, and the workflow prints a report.
  *
  * `guide.next()` is a guide's next shell block, and `paste` runs it as a reader would (see Shell.ts). It is
  * all one test, because `Shell.page` requires one test to run all blocks of a page.
@@ -63,7 +63,7 @@ scenario(
       const { started: nodes } = yield* paste(
         ["n1", "n2", "n3"].map((id) => startN1.replace("n1", id)).join("")
       )
-      yield* Effect.raceAll(nodes.map(({ waitForOutput }) => waitForOutput(/to ann: report \d+: 42 sold/)))
+      yield* Effect.raceAll(nodes.map(({ waitForOutput }) => waitForOutput(/report \d+: 42 sold/)))
 
       // A remote client with the operator's certificate can list the runners. `localize` turns an address of
       // the guide into the one that this test uses.
