@@ -5,7 +5,7 @@
 import { RaftTest } from "@effect-raft/testing"
 import { ClusterMachine, RaftRunner, RaftWorkflows, Step } from "@effect-raft/workflows"
 import { assert, it } from "@effect/vitest"
-import { Cause, Effect, Layer, Schema } from "effect"
+import { Cause, Context, Effect, Layer, Schema } from "effect"
 import { DurableDeferred, Workflow } from "effect/workflow"
 
 const Order = Workflow.make("Order", { payload: { key: Schema.String }, idempotencyKey: ({ key }) => key })
@@ -63,25 +63,41 @@ it.effect(
     })
 )
 
-it.effect("after a rollback of that release, a plain retry finishes the workflow", () =>
-  Effect.gen(function* () {
-    const calls: Array<string> = []
-    const oldApp = makeRelease(calls, Receipt)
-    const cluster = yield* RaftTest.make(ClusterMachine, { app: oldApp, size: 1 })
-    yield* cluster.expectFailure(`can't decode the step "charge"`)
-    const id = yield* cluster.drive(Effect.provide(place("a"), cluster.app("n1")))
-    yield* cluster.advance("5 seconds")
+/** A release that can't decode the payload of an earlier order, because it requires a further field. */
+const withRequiredCustomer: Release = Workflow.make("Order", {
+  payload: { key: Schema.String, customer: Schema.String },
+  idempotencyKey: ({ key }) => key
+})
+  .toLayer(() => Effect.void)
+  .pipe(Layer.merge(RaftWorkflows.layer), Layer.provideMerge(RaftRunner.layerMemory))
 
-    yield* cluster.deploy("n1", ClusterMachine, makeRelease(calls, WithRequiredCurrency))
-    yield* cluster.drive(Effect.provide(decide("a", true), cluster.app("n1")))
-    yield* cluster.advance("15 seconds")
+it.effect.each(["result", "payload"])(
+  "a release that can't read a %s undoes nothing, and a plain retry finishes the workflow after a rollback",
+  (unreadable) =>
+    Effect.gen(function* () {
+      const calls: Array<string> = []
+      const oldApp = makeRelease(calls, Receipt)
+      const nextApp =
+        unreadable === "result" ? makeRelease(calls, WithRequiredCurrency) : withRequiredCustomer
+      const cluster = yield* RaftTest.make(ClusterMachine, { app: oldApp, size: 1 })
+      if (unreadable === "result") yield* cluster.expectFailure(`can't decode the step "charge"`)
+      const id = yield* cluster.drive(Effect.provide(place("a"), cluster.app("n1")))
+      yield* cluster.advance("5 seconds")
 
-    yield* cluster.deploy("n1", ClusterMachine, oldApp)
-    yield* cluster.advance("2 minutes")
-    assert.deepEqual(calls, ["charge"])
-    const retry = RaftWorkflows.RaftWorkflows.use((workflows) => workflows.retry(id))
-    yield* cluster.drive(Effect.provide(retry, cluster.app("n1")))
-    yield* cluster.advance("15 seconds")
-    assert.deepEqual(calls, ["charge", "ship"])
-  })
+      // The approval wakes the workflow under the new release.
+      yield* cluster.deploy("n1", ClusterMachine, nextApp)
+      yield* cluster.drive(Effect.provide(decide("a", true), cluster.app("n1")))
+      yield* cluster.advance("15 seconds")
+
+      // The rollback alone doesn't continue it.
+      yield* cluster.deploy("n1", ClusterMachine, oldApp)
+      yield* cluster.advance("2 minutes")
+      const workflows = Context.get(cluster.app("n1"), RaftWorkflows.RaftWorkflows)
+      assert.strictEqual((yield* cluster.drive(workflows.show(id))).state, "failed")
+      assert.deepEqual(calls, ["charge"])
+
+      yield* cluster.drive(workflows.retry(id))
+      yield* cluster.advance("15 seconds")
+      assert.deepEqual(calls, ["charge", "ship"])
+    })
 )
