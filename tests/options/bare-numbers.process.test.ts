@@ -18,6 +18,8 @@ it.effect.each([
   { name: "archive/Archive.make", path: "retention", unit: "days" },
   { name: "workflows/RaftRunner.layer", path: "keepFinished", unit: "days" },
   { name: "workflows/RaftClusterStorage.layer", path: "keepFinished", unit: "days" },
+  { name: "workflows/Step.make", path: "timeout", unit: "seconds" },
+  { name: "workflows/Step.wait", path: "timeout", unit: "seconds" },
   { name: "core/StateMachine.Class.layerJobs", path: "gracePeriod", unit: "seconds" },
   { name: "node/NodeRaft.layer", path: "config.sessionTimeout", unit: "seconds" },
   { name: "node/NodeRaft.layer", path: "autopilot.maxStopDelay", unit: "seconds" },

@@ -341,6 +341,16 @@ const services: ReadonlyArray<Section> = [
     ]
   },
   {
+    title: "Steps of workflows",
+    intro: "The options of `Step.make`",
+    sources: [["workflows/src/Step.ts", "Options"]]
+  },
+  {
+    title: "Waits of workflows",
+    intro: "The options of `Step.wait`",
+    sources: [["workflows/src/Step.ts", "WaitOptions"]]
+  },
+  {
     title: "Listing workflows",
     intro: "The options with which `RaftWorkflows` lists executions",
     sources: [["workflows/src/RaftWorkflows.ts", "ListOptions"]]

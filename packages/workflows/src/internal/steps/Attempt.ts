@@ -1,0 +1,64 @@
+/**
+ * Makes one attempt of a step, and says how it has ended. `Attempts.ts` decides what follows a failure.
+ *
+ * Only a value or a declared error is a _result_, which the workflow gets. After anything else, nobody knows
+ * whether the attempt has done its work.
+ */
+import { PermanentFailure, RetryAfter } from "@effect-raft/core/StateMachine"
+import { JobPolicy, OnDefect, reportDefects } from "@effect-raft/core/unstable"
+import * as Cause from "effect/Cause"
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as Option from "effect/Option"
+import type { Scope } from "effect/Scope"
+import { WorkflowInstance } from "effect/workflow/WorkflowEngine"
+import type { Kind } from "./Kinds.ts"
+import type { Policy } from "./StepOptions.ts"
+
+export interface Step<A, E, R> {
+  readonly name: string
+  readonly kind: Kind
+  readonly policy: Policy
+  readonly execute: Effect.Effect<A, unknown, R>
+  readonly isDeclared: (error: unknown) => error is E
+}
+
+export interface Failure {
+  readonly _tag: "Failure"
+  readonly error: unknown
+  /** Whether the error is a `PermanentFailure`, which makes this attempt the last one. */
+  readonly isPermanent?: boolean
+  /** The least delay until the next attempt, from a `RetryAfter`. */
+  readonly afterMillis?: number | undefined
+}
+
+export type Outcome<A, E> = { readonly _tag: "Result"; readonly exit: Exit.Exit<A, E> } | Failure
+
+export const run = Effect.fnUntraced(function* <A, E, R>(
+  step: Step<A, E, R>
+): Effect.fn.Return<Outcome<A, E>, never, Exclude<R, Scope> | WorkflowInstance> {
+  const { timeoutMillis } = step.policy
+  const instance = yield* WorkflowInstance
+  const exit = yield* Effect.exit(Effect.timeoutOption(Effect.scoped(step.execute), timeoutMillis))
+  if (Exit.isSuccess(exit)) {
+    return Option.isSome(exit.value)
+      ? { _tag: "Result", exit: Exit.succeed(exit.value.value) }
+      : { _tag: "Failure", error: new Cause.TimeoutError(`it timed out after ${timeoutMillis / 1000} s`) }
+  }
+
+  // Code that suspends the step, as a wait for a deferred does, ends with an interruption. That is not a
+  // failed attempt.
+  if (instance.suspended) return yield* Effect.interrupt
+
+  // These two come first, because a wide Schema of declared errors could match them too.
+  const error = Cause.squash(exit.cause)
+  if (error instanceof PermanentFailure) return { _tag: "Failure", error, isPermanent: true }
+  if (error instanceof RetryAfter)
+    return { _tag: "Failure", error, afterMillis: JobPolicy.toAfterMillis(error.after) }
+
+  const isOnlyError = Cause.hasFails(exit.cause) && !Cause.hasDies(exit.cause)
+  if (isOnlyError && step.isDeclared(error)) return { _tag: "Result", exit: Exit.fail(error) }
+
+  reportDefects(yield* OnDefect, `The step "${step.name}" of ${instance.workflow._tag}`, exit.cause)
+  return { _tag: "Failure", error }
+})
