@@ -44,7 +44,7 @@ describe("layerMemoryWith", () => {
   it.effect("a finished workflow runs again only after keepFinished", () => {
     const Count = Workflow.make("Count", { payload: {}, idempotencyKey: () => "one" })
     let runs = 0
-    const app = Count.toLayer(() => Effect.sync(() => void runs++)).pipe(
+    const app = Count.toLayer(() => Effect.asVoid(Effect.sync(() => runs++))).pipe(
       Layer.provideMerge(RaftRunner.layerMemoryWith({ keepFinished: "5 minutes" })),
       Layer.provide(ClusterMachine.layerMemory)
     )
