@@ -82,7 +82,7 @@ const setUpDeclined = (storeFirst: (machine: ReturnType<typeof setUp>) => void) 
     machine.store(`order ${i}`, failed(declined))
   }
   machine.switchTo(2)
-  while (machine.state().upgradeCursor !== 0) machine.ask("trigger")
+  while (machine.state().upgrade._tag !== "AllHoldsAdded") machine.ask("trigger")
   machine.pass()
   return machine
 }
@@ -155,5 +155,5 @@ it("each command upgrades one batch, nothing expires before the last, and a snap
   assert.deepStrictEqual(restoring.finish(new ClusterState()).records(), state().records())
 
   for (let i = 0; i < 2; i++) ask("charge")
-  assert.deepStrictEqual([state().upgradeCursor, stateOf("charge")], [0, "completed"])
+  assert.deepStrictEqual([state().upgrade._tag, stateOf("charge")], ["AllHoldsAdded", "completed"])
 })

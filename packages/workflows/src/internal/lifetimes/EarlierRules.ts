@@ -1,11 +1,19 @@
 /**
  * The rules by which versions 0 and 1 of `ClusterMachine` keep, restart and delete workflows. Stored logs are
- * replayed with them, so they must not change. `Lifetimes.ts` has the rules of version 2.
+ * replayed with them, so they must not change. Unlike the current rules in `Lifetimes.ts`, they let a restart
+ * or a deletion free idempotency keys, both the workflow's own and those of its children.
+ *
+ * `Lifetimes.ts` also defines the terms. In short, a workflow's run is the stored request that executes it,
+ * and is settled once it has ended and is not suspended. A parent is a workflow that has asked for another
+ * one, its child, and asks again whenever it is replayed. The child is detached if the parent does not wait
+ * for its result.
+ *
+ * {@link restart} and {@link remove} either change the state in place, or change nothing and return why not.
  */
 import type { ApplyMeta } from "@effect-raft/core/StateMachine"
 import type { ClusterState } from "../machine/ClusterState.ts"
 import { isSettled, isWorkflowRun, type Request } from "../machine/Message.ts"
-import type { Expiry, Messages } from "../machine/Messages.ts"
+import { expire, type Expiry, keep, type Messages } from "../machine/Messages.ts"
 import {
   checkNotCached,
   checkRetryable,
@@ -15,27 +23,29 @@ import {
   type Refusal
 } from "../workflows/Actions.ts"
 import { hasDefect, outcomeOf } from "../workflows/Outcome.ts"
-import { childrenOf, isHold, parentsOf } from "../workflows/Runs.ts"
+import { allParentsOf, childrenOf, isRegistration, parentsOf } from "../workflows/Runs.ts"
+import * as Bookkeeping from "./Bookkeeping.ts"
 
-/** Both versions keep the children of unfinished workflows. Version 1 also keeps what a retry needs. */
-export const expiry =
-  (messages: Messages, version: 0 | 1): Expiry =>
-  (request) => {
-    const isKept =
-      hasUnfinishedParent(messages, request) || (version === 1 && isNeededForRetry(messages, request))
-    return isKept ? [] : [request]
-  }
+// --- expiry of a request that has outlived `keepFinished` -----------------------------------------------
 
-const hasUnfinishedParent = (messages: Messages, { entityId, entityType }: Request): boolean =>
-  messages.eachOfEntity(entityType, entityId).some((link) => {
-    const parent = messages.withKey(link.parent)
-    return parent !== undefined && !isSettled(parent)
-  })
+/** Version 0 keeps only the children of unfinished workflows. */
+export const expiryOfVersion0 =
+  (messages: Messages): Expiry =>
+  (request) =>
+    hasUnfinishedParent(messages, request) ? keep : expire([request])
+
+/** Version 1 also keeps the workflows that a defect has ended, and the children that their retry needs. */
+export const expiryOfVersion1 =
+  (messages: Messages): Expiry =>
+  (request) =>
+    hasUnfinishedParent(messages, request) || isNeededForRetry(messages, request) ? keep : expire([request])
+
+const hasUnfinishedParent = (messages: Messages, request: Request): boolean =>
+  allParentsOf(messages, request).some((parent) => !isSettled(parent))
 
 /**
- * Whether this request is a run that a defect has ended, or one that the retry of such a run would execute
- * again if it were missing. A retry replays the failed descendants too, so the search goes up through failed
- * parents.
+ * Whether a defect has ended this workflow, or an ancestor whose retry would ask for it again. Retrying a
+ * workflow also retries its failed children, so the search goes up through failed parents, and no others.
  */
 const isNeededForRetry = (messages: Messages, request: Request): boolean => {
   if (!isWorkflowRun(request)) return false
@@ -43,82 +53,89 @@ const isNeededForRetry = (messages: Messages, request: Request): boolean => {
   const runs = new Set([request])
   for (const run of runs) {
     if (hasDefect(outcomeOf(run))) return true
-    // Unlike `parentsOf`, this includes the parent of a detached child, whose replay starts that child again.
-    for (const link of messages.ofEntity(run.entityType, run.entityId)) {
-      const parent = messages.withKey(link.parent)
-      if (parent !== undefined && outcomeOf(parent).state === "failed") runs.add(parent)
-    }
+    for (const parent of allParentsOf(messages, run))
+      if (outcomeOf(parent).state === "failed") runs.add(parent)
   }
   return false
 }
 
-/** Runs a failed workflow again from the start, with the same payload. Its steps and children are deleted. */
+// --- actions of an operator -----------------------------------------------------------------------------
+
+/** Runs a failed workflow again from its start, with the same payload. Its steps and children are deleted. */
 export const restart = (state: ClusterState, run: Request, meta: ApplyMeta): Refusal | undefined => {
   const { messages } = state
-  const family = familyOf(messages, run)
-  const requests = family.flatMap(({ entityId, entityType }) => messages.ofEntity(entityType, entityId))
+  const descendants = findExclusiveDescendants(messages, run)
+  const family = [run, ...descendants]
+  const requestsOfFamily = family.flatMap(({ entityId, entityType }) =>
+    messages.ofEntity(entityType, entityId)
+  )
   const refusal =
     checkRetryable(messages, run) ??
-    checkNoActiveChild(family) ??
-    checkNotCached(run, requests, meta.timestampMillis)
+    checkNoneActive(descendants) ??
+    checkNotCached(run, requestsOfFamily, meta.timestampMillis)
   if (refusal !== undefined) return refusal
-  // Everything is deleted, and then the run itself is put back. So are the "parent" requests, because the
-  // engine uses them to wake the waiting parents when the workflow ends, and the holds of other workflows.
-  const kept = messages
-    .ofEntity(run.entityType, run.entityId)
-    .filter((request) => request.tag === "run" || request.tag === "parent" || isHold(request))
-  deleteRuns(state, family)
-  for (const request of kept) messages.restore(request)
+
+  // `deleteWorkflows` deletes every request to the workflow, so those that must survive are put back.
+  const survivors = messages.ofEntity(run.entityType, run.entityId).filter(survivesRestart)
+  deleteWorkflows(state, family)
+  for (const request of survivors) messages.restore(request)
   messages.reset(run.id, null, meta)
   return undefined
 }
 
+/**
+ * A restarted workflow needs its run, and the requests that name its parents: the registrations by which
+ * Effect wakes them when it ends, and the holds that keep it for their replays.
+ */
+const survivesRestart = (request: Request): boolean =>
+  request.tag === "run" || isRegistration(request) || Bookkeeping.hasOwner(request)
+
 /** Deletes a workflow with its steps and children. With `force`, it is never refused. */
 export const remove = (state: ClusterState, run: Request, force: boolean): Refusal | undefined => {
-  const family = familyOf(state.messages, run)
-  const refusal = force ? undefined : (checkUnused(state.messages, run) ?? checkNoActiveChild(family))
-  if (refusal === undefined) deleteRuns(state, family)
-  return refusal
+  const descendants = findExclusiveDescendants(state.messages, run)
+  const refusal = force ? undefined : (checkUnused(state.messages, run) ?? checkNoneActive(descendants))
+  if (refusal !== undefined) return refusal
+  deleteWorkflows(state, [run, ...descendants])
+  return undefined
 }
 
 /**
- * The run, followed by the descendants that belong to it alone. That excludes detached children, and children
- * that also have a parent outside the family.
+ * The descendants that are deleted with a workflow. A child is among them if some workflow waits for it, and
+ * all that do are being deleted. So a detached child stays, and so does a child that another workflow needs.
  */
-const familyOf = (messages: Messages, run: Request): ReadonlyArray<Request> => {
+const findExclusiveDescendants = (messages: Messages, run: Request): ReadonlyArray<Request> => {
   // The loop also visits the runs that it adds to the set.
   const family = new Set([run])
   for (const member of family) {
     for (const child of childrenOf(messages, member)) {
-      // A detached child has no parents, unless a workflow waits for it.
-      const parents = parentsOf(messages, child)
-      if (parents.length > 0 && parents.every((parent) => family.has(parent))) family.add(child)
+      const waitingParents = parentsOf(messages, child)
+      const isAwaited = waitingParents.length > 0
+      if (isAwaited && waitingParents.every((parent) => family.has(parent))) family.add(child)
     }
   }
+  family.delete(run)
   return Array.from(family)
 }
 
-const deleteRuns = (state: ClusterState, runs: ReadonlyArray<Request>): void => {
+const deleteWorkflows = (state: ClusterState, runs: ReadonlyArray<Request>): void => {
   for (const run of runs) {
-    // The results of jobs are deferreds. They need `deleteStep`, because `Messages` does not touch the
-    // queues.
+    // A deferred may be the result of a job, which `deleteStep` also deletes from its queue.
     for (const request of state.messages.ofEntity(run.entityType, run.entityId))
       if (request.tag === "deferred") deleteStep(state, run, request)
     state.messages.deleteRun(run)
   }
 }
 
+// --- checks, which return `undefined` if they pass ------------------------------------------------------
+
 /** A run can be deleted if it is not active, and no parent can be replayed and ask for its result again. */
 const checkUnused = (messages: Messages, run: Request): Refusal | undefined => {
   if (isActive(run)) return `it is ${outcomeOf(run).state}. Interrupt it first`
   const parent = parentsOf(messages, run).find((candidate) => !isSettled(candidate))
-  if (parent === undefined) return undefined
-  return `its parent ${describe(parent)}, and would run it again`
+  return parent === undefined ? undefined : `its parent ${describe(parent)}, and would run it again`
 }
 
-/** `family` comes from {@link familyOf}, so its first element is the run itself. */
-const checkNoActiveChild = (family: ReadonlyArray<Request>): Refusal | undefined => {
-  const child = family.slice(1).find(isActive)
-  if (child === undefined) return undefined
-  return `its child ${describe(child)}. Interrupt the child first`
+const checkNoneActive = (descendants: ReadonlyArray<Request>): Refusal | undefined => {
+  const child = descendants.find(isActive)
+  return child === undefined ? undefined : `its child ${describe(child)}. Interrupt the child first`
 }

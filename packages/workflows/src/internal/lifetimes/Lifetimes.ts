@@ -1,112 +1,125 @@
 /**
- * How long a workflow is stored, from version 2 of `ClusterMachine` on. These are replicated rules, so a
- * change needs a further version. Never add a second way to free a key: each has led to repeated payments.
+ * Decides when a stored workflow expires, and defines the terms of this folder. The folder has the replicated
+ * rules for how long `ClusterMachine` keeps a workflow, so a change needs a new version of that machine.
  *
- * 1. Only expiry frees an idempotency key. No action of an operator does.
+ * A workflow is stored as requests. Its _run_ is the request that executes it, and each step is a request too
+ * (see `workflows/Runs.ts`). While the run is stored, the workflow's idempotency key is taken, and a second
+ * start only returns the stored result. A run is _settled_ once it has ended and is not suspended.
+ *
+ * Suppose that the workflow Order executes the workflow Charge, and then sleeps for a month:
+ *
+ * - Order _asks for_ Charge, and so is its _parent_. Order is also its _starter_, because it has asked first.
+ *   If Order did not wait for the result, Charge would be _detached_ from it.
+ * - When Order wakes up, it is _replayed_: its code runs from the beginning, and asks for Charge again. If
+ *   Charge had expired meanwhile, it would run again, and the customer would pay twice.
+ * - So Charge has a _link_ to each parent: a request to Charge whose field `parent` names that parent's run.
+ *   The link to the starter is Charge's own run. If Receipt later asks for Charge too, the state machine adds
+ *   a link to Receipt, which is called a _hold_ (`Holds.ts`).
+ *
+ * From version 2 on, the rules are these. Never add a second way to free a key, because each such way has led
+ * to repeated payments.
+ *
+ * 1. Only expiry frees a key. A deletion leaves a tombstone in place of the run (`Deletions.ts`), and a
+ *    restart replaces runs without deleting them first (`Restarts.ts`).
  * 2. A workflow expires `keepFinished` after its last message, unless it has a job in a queue, a defect has
- *    ended it, or a workflow that can still be replayed or retried has asked for it.
- * 3. A deletion (`Tombstones.ts`) or a restart (`Restarts.ts`) changes one workflow, and no other. The one
- *    exception is that a restart includes the children which belong to that workflow alone.
+ *    ended it, or it has a parent that can still be replayed or retried.
+ * 3. A workflow from before version 2 may lack links to its children. Until it has been replayed, its blanket
+ *    hold keeps every workflow that had ended when it stopped (`Upgrade.ts`).
  *
- * This file decides rule 2. A defect usually means a bug, which may have stopped the workflow between
- * charging and shipping, so that one waits for an operator. A declared error does not keep a workflow,
- * because a declined card is an ordinary result, and such results would fill the memory.
+ * A defect keeps a workflow for an operator, because a bug may have stopped it between charging and shipping.
+ * A declared error doesn't: a declined card is an ordinary result, and such results would fill the memory.
  */
 import type { ClusterState } from "../machine/ClusterState.ts"
-import { clockType, isSettled, isTombstone, isWorkflowRun, type Request } from "../machine/Message.ts"
-import { type Expiry, type Limits, type Messages, type Moment, pastRetention } from "../machine/Messages.ts"
+import {
+  clockType,
+  isSettled,
+  isTombstone,
+  isWorkflowRun,
+  type Moment,
+  type Request
+} from "../machine/Message.ts"
+import { expire, type Expiry, type ExpiryDecision, keep, type Limits } from "../machine/Messages.ts"
 import { hasDefect, outcomeOf } from "../workflows/Outcome.ts"
-import { isStep } from "../workflows/Runs.ts"
+import { allParentsOf, isStep } from "../workflows/Runs.ts"
+import * as BlanketHolds from "./BlanketHolds.ts"
+
+/** What the expiry of a workflow depends on during one command. */
+export interface ExpiryContext {
+  readonly state: ClusterState
+  readonly limits: Limits
+  readonly now: Moment
+}
+
+/** Decides expiry from version 3 on. `ExpiryOfVersion2.ts` and `EarlierRules.ts` have the earlier ways. */
+export const expiry =
+  (context: ExpiryContext): Expiry =>
+  (request) => {
+    const { messages, upgrade } = context.state
+    const isWorkflow = isWorkflowRun(request) || isTombstone(request)
+    if (!isWorkflow) return expire([request])
+
+    // Rule 3. Until the upgrade has added all blanket holds, any workflow may turn out to be covered by one.
+    if (upgrade._tag !== "AllHoldsAdded") return keep
+    const isCovered = (run: Request): boolean => BlanketHolds.covers(BlanketHolds.newest(messages), run)
+    if (isCovered(request)) return keep
+
+    // Rule 2. A failed parent that is covered must stay, and so must its child.
+    const decision = decideWithParents(context, request, (run) => allParentsOf(messages, run))
+    return decision._tag === "Expire" && decision.requests.some(isCovered) ? keep : decision
+  }
+
+/**
+ * Applies rule 2 to a run or a tombstone. A failed parent can be retried for as long as it is stored, so the
+ * child may only expire together with it, and the same goes for that parent's own failed parents. If any
+ * workflow in this group must stay, all of them stay.
+ */
+export const decideWithParents = (
+  context: ExpiryContext,
+  child: Request,
+  listParents: (run: Request) => Iterable<Request>
+): ExpiryDecision => {
+  if (mustStay(context, child)) return keep
+  // The loop also visits the runs that it adds to the set.
+  const group = new Set([child])
+  for (const run of group) {
+    for (const parent of listParents(run)) {
+      if (group.has(parent) || !canRunAgain(parent)) continue
+      if (mustStay(context, parent)) return keep
+      group.add(parent)
+    }
+    // This check comes last because it reads every request to the workflow, including its links. A child that
+    // thousands of sleeping parents share has thousands of links, but the loop above stops at the first.
+    if (hasRecentStep(context, run)) return keep
+  }
+  return expire(Array.from(group))
+}
 
 /** Whether this is the run of a workflow that is unfinished, or has failed and can be retried. */
 export const canRunAgain = (run: Request): boolean =>
   isWorkflowRun(run) && (!isSettled(run) || outcomeOf(run).state === "failed")
 
-/** How many times one command may expire the newest workflow that has a blanket hold. This is a format. */
-const maxHoldersPerCommand = 200
-
-/**
- * Returns the function that decides expiry during one command.
- *
- * A blanket hold (see `Upgrade.ts`) links a workflow to all that ended before it, so following those links
- * for each workflow would take quadratic time. The workflows with such holds therefore expire here first,
- * newest first. All that the newest remaining hold covers is then kept without a search.
- */
-export const beginExpiry = (state: ClusterState, limits: Limits, now: Moment): Expiry => {
-  const { messages } = state
-  const search = searchParents(state, limits, now)
-  let newest = newestBlanketHold(messages)
-  for (let i = 0; newest !== undefined && i < maxHoldersPerCommand; i++) {
-    if (!messages.deleteIfExpired(messages.withKey(newest.parent)!, pastRetention(limits, now), search)) break
-    newest = newestBlanketHold(messages)
-  }
-  const heldUntilMillis = newest?.endedMillis ?? -Infinity
-  return (request) => {
-    if (!isWorkflowRun(request) && !isTombstone(request)) return [request]
-    return request.endedMillis! <= heldUntilMillis ? [] : search(request)
-  }
+/** Whether a run or a tombstone must stay, whatever its parents and steps are. */
+const mustStay = (context: ExpiryContext, run: Request): boolean => {
+  if (!isSettled(run) || isRecent(context, run)) return true
+  // A tombstone's reply is a defect too, but it is not a bug that an operator has to look at.
+  const awaitsOperator = !isTombstone(run) && hasDefect(outcomeOf(run))
+  return awaitsOperator || context.state.queues.hasJobsOf(run.id)
 }
 
-const newestBlanketHold = (messages: Messages): Request | undefined => {
-  const [newest] = messages.workflows.blanketHolds.before(() => false)
-  return newest
+const hasRecentStep = (context: ExpiryContext, { entityId, entityType }: Request): boolean => {
+  const { messages } = context.state
+  const steps = messages.eachOfEntity(entityType, entityId).filter(isStep)
+  const timers = messages.eachOfEntity(clockType, entityId)
+  return steps.some((step) => isRecent(context, step)) || timers.some((timer) => isRecent(context, timer))
 }
 
 /**
- * Follows the links from a workflow up through its failed parents, until it finds a parent that must be kept.
- * If there is none, all that it has visited expire together, so that no retry finds a child missing.
+ * Whether the request was answered within the last `keepFinished` or, if it has no answer, became due within
+ * that time. A timer that is not due yet does not count, or a long timeout would keep a completed workflow.
  */
-const searchParents =
-  (state: ClusterState, { keepFinishedMillis }: Limits, { timestampMillis: nowMillis }: Moment): Expiry =>
-  (request) => {
-    // Until the upgrade has visited every workflow, it is unknown who may still ask for this one.
-    if (state.upgradeCursor !== 0) return []
-    const { messages, queues } = state
-
-    const isRecent = ({ deliverAtMillis, endedMillis, savedMillis }: Request): boolean => {
-      const millis = endedMillis ?? Math.max(savedMillis, deliverAtMillis ?? 0)
-      // A timer that is not due yet does not count, or a long timeout would keep a completed workflow.
-      return millis <= nowMillis && nowMillis < millis + keepFinishedMillis
-    }
-    const isKeptForItself = (run: Request): boolean =>
-      !isSettled(run) ||
-      isRecent(run) ||
-      (!isTombstone(run) && hasDefect(outcomeOf(run))) ||
-      queues.hasJobsOf(run.id)
-    const hasRecentStep = ({ entityId, entityType }: Request): boolean =>
-      messages.eachOfEntity(entityType, entityId).some((step) => isStep(step) && isRecent(step)) ||
-      messages.eachOfEntity(clockType, entityId).some(isRecent)
-
-    if (isKeptForItself(request)) return []
-    const linksTo = makeLinkSearch(messages)
-    // The loop also visits the runs that it adds to the set.
-    const expired = new Set([request])
-    for (const run of expired) {
-      for (const link of linksTo(run)) {
-        const parent = messages.withKey(link.parent)
-        if (parent === undefined || expired.has(parent) || !canRunAgain(parent)) continue
-        if (isKeptForItself(parent)) return []
-        expired.add(parent)
-      }
-      // This comes last, because a child that thousands of sleeping workflows share has a link from each.
-      if (hasRecentStep(run)) return []
-    }
-    return Array.from(expired)
-  }
-
-/**
- * Returns a function that yields the requests which may name a parent of a run: those to its entity, and the
- * blanket holds that cover it (see `Upgrade.ts`). All its calls together yield each blanket hold once, or the
- * expiry of many failed workflows would take quadratic time.
- */
-const makeLinkSearch = (messages: Messages): ((run: Request) => Iterable<Request>) => {
-  const newestFirst = messages.workflows.blanketHolds.before(() => false)
-  let next = newestFirst.next()
-  return function* (run) {
-    yield* messages.eachOfEntity(run.entityType, run.entityId)
-    while (next.done !== true && run.endedMillis! <= next.value.endedMillis!) {
-      yield next.value
-      next = newestFirst.next()
-    }
-  }
+const isRecent = ({ limits, now }: ExpiryContext, request: Request): boolean => {
+  const dueMillis = Math.max(request.savedMillis, request.deliverAtMillis ?? 0)
+  const activeMillis = request.endedMillis ?? dueMillis
+  const nowMillis = now.timestampMillis
+  return activeMillis <= nowMillis && nowMillis < activeMillis + limits.keepFinishedMillis
 }

@@ -1,18 +1,24 @@
 /**
- * Runs a failed workflow again from its start, from version 2 of `ClusterMachine` on.
+ * _Restarts_ a failed workflow, which means running it again from its start (`retry --from-start`). These are
+ * the rules from version 2 of `ClusterMachine` on. `Lifetimes.ts` defines the terms.
  *
- * Its compensations may have undone the work of its children, so its _own_ descendants run again too: those
- * that it, or another of them, has started and waited for. If anyone else has asked for one of them, the
- * restart is refused. A child that someone else has started only returns its result again.
+ * Suppose that Order has reserved goods, executed its child Charge, and failed. Its compensations have
+ * released the goods and refunded the charge, so a restart must run Charge again too:
  *
- * A child must not run at once, because it would overtake the steps of its parent that come before it, and
- * its payload may depend on their new results. Nor may it be deleted, which would free its key. So it only
- * gets a _restart mark_, and the next request for it replaces its run. The mark is a hold of the restarted
- * workflow: if that completes without asking for the child, the child stays as it was.
+ * 1. {@link restart} deletes Order's steps, and has a runner execute Order again.
+ * 2. Charge must not run yet, because it would charge before the goods are reserved. Deleting Charge would
+ *    free its idempotency key. So Charge keeps its old result for now, and only gets a _restart mark_.
+ * 3. The next request for Charge, which normally comes from Order, calls {@link replaceRun}. Charge then runs
+ *    from its start, with the payload of that request.
+ * 4. If Order completes without asking for Charge, the mark is deleted, and Charge stays as it was.
+ *
+ * Marks go to Order's _own descendants_: the children that Order has started and waited for, their children
+ * of that kind, and so on. Any other child only returns its old result again. If someone else has also asked
+ * for an own descendant, and so relies on its result, the restart is refused.
  */
 import type { ApplyMeta } from "@effect-raft/core/StateMachine"
 import type { ClusterState } from "../machine/ClusterState.ts"
-import { clockType, isTombstone, type NewRequest, type Request, Tags } from "../machine/Message.ts"
+import { clockType, isTombstone, type NewRequest, type Request } from "../machine/Message.ts"
 import type { Messages } from "../machine/Messages.ts"
 import {
   checkNotCached,
@@ -22,68 +28,63 @@ import {
   isActive,
   type Refusal
 } from "../workflows/Actions.ts"
-import { addHold, addMark, isShared } from "./Holds.ts"
-import {
-  awaitedChildrenOf,
-  awaitsRestart,
-  compensatingName,
-  deferredKey,
-  isStep,
-  markKey
-} from "../workflows/Runs.ts"
+import { awaitedChildrenOf, compensatingName, deferredKey, isStep } from "../workflows/Runs.ts"
 import { workflowNameOf } from "../workflows/WorkflowIndex.ts"
+import * as Holds from "./Holds.ts"
+import * as Marks from "./Marks.ts"
+import { isShared } from "./SharedChildren.ts"
 
-const useAnotherKey = "Start a new workflow with another idempotency key instead"
-
-/** Deletes the steps of a failed workflow and resets it, and marks its own descendants. */
+/** Restarts a failed workflow, or changes nothing and returns why not. */
 export const restart = (state: ClusterState, run: Request, meta: ApplyMeta): Refusal | undefined => {
   const { messages } = state
-  const family = withOwnDescendants(messages, run)
+  const descendants = findOwnDescendants(messages, run)
+  const family = [run, ...descendants]
+  // The refusals that last come first, so that nobody waits for the others to pass in vain.
   const refusal =
     checkRetryable(messages, run) ??
-    checkNotMarked(messages, run) ??
-    checkFamily(state, family) ??
-    checkNotCached(
-      run,
-      family.flatMap((member) => cachedStepsOf(messages, member)),
-      meta.timestampMillis
-    )
+    checkNoRestartMark(messages, run) ??
+    checkEach(family, (member) => checkNoDeletedChild(messages, member)) ??
+    checkEach(descendants, (child) => checkNotShared(messages, child)) ??
+    checkEach(descendants, checkNotActive) ??
+    checkEach(family, (member) => checkNoJob(state, member)) ??
+    checkNotCached(run, findReadableRequests(messages, family), meta.timestampMillis)
   if (refusal !== undefined) return refusal
+
   deleteSteps(state, run)
-  for (const child of family.slice(1)) {
-    const mark = {
-      ...child,
-      tag: Tags.restart,
-      primaryKey: markKey(child, Tags.restart),
-      parent: run.primaryKey
-    }
-    addMark(messages, mark, meta)
-  }
+  for (const child of descendants) Marks.add(messages, child, { kind: "restart", owner: run }, meta)
   messages.reset(run.id, null, meta)
   return undefined
 }
 
-/** Replaces the run of a child that has a restart mark with this request for it. Its links stay. */
-export const replaceRun = (state: ClusterState, old: Request, request: NewRequest, meta: ApplyMeta): void => {
+/** Deletes the steps and the old run of a child that has a restart mark, and saves `newRun` instead. */
+export const replaceRun = (
+  state: ClusterState,
+  oldRun: Request,
+  newRun: NewRequest,
+  meta: ApplyMeta
+): void => {
   const { messages } = state
-  deleteSteps(state, old)
-  messages.remove(messages.withKey(markKey(old, Tags.restart))!)
-  messages.remove(old)
-
-  messages.open(request, meta)
-  if (request.parent !== old.parent) addHold(messages, old, meta)
+  deleteSteps(state, oldRun)
+  Marks.remove(messages, oldRun, "restart")
+  messages.remove(oldRun)
+  messages.open(newRun, meta)
+  // The old run was the child's link to its starter. If someone else has sent the new run, the starter needs
+  // another link, or the child could expire before the starter asks for it, and run a third time.
+  if (newRun.parent !== oldRun.parent) Holds.addInPlaceOf(messages, oldRun, meta)
 }
 
-/** The run, followed by its own descendants. */
-const withOwnDescendants = (messages: Messages, run: Request): ReadonlyArray<Request> => {
+const findOwnDescendants = (messages: Messages, run: Request): ReadonlyArray<Request> => {
   // The loop also visits the runs that it adds to the set.
   const family = new Set([run])
   for (const member of family) {
     for (const child of awaitedChildrenOf(messages, member)) {
-      // An older child was started by an earlier workflow with the same key, which has expired.
-      if (child.parent === member.primaryKey && child.arrival > run.arrival) family.add(child)
+      const namesMemberAsStarter = child.parent === member.primaryKey
+      // A child that is older than `run` was started by an expired workflow that had the same key.
+      const isNewerThanRun = child.arrival > run.arrival
+      if (namesMemberAsStarter && isNewerThanRun) family.add(child)
     }
   }
+  family.delete(run)
   return Array.from(family)
 }
 
@@ -94,46 +95,50 @@ const deleteSteps = (state: ClusterState, run: Request): void => {
 }
 
 /**
- * The steps whose results a replay might read from its runner's cache. Nothing reads the note of
- * compensations.
+ * The requests to these workflows whose old results a replay could read from its runner's cache. That is all
+ * of them, except for the deferred that records that compensations have run, which no workflow reads.
  */
-const cachedStepsOf = (messages: Messages, run: Request): ReadonlyArray<Request> => {
-  const noteKey = deferredKey(run, compensatingName)
-  return messages.ofEntity(run.entityType, run.entityId).filter(({ primaryKey }) => primaryKey !== noteKey)
-}
+const findReadableRequests = (messages: Messages, runs: ReadonlyArray<Request>): ReadonlyArray<Request> =>
+  runs.flatMap((run) => {
+    const compensationsKey = deferredKey(run, compensatingName)
+    const requests = messages.ofEntity(run.entityType, run.entityId)
+    return requests.filter(({ primaryKey }) => primaryKey !== compensationsKey)
+  })
 
 // --- checks, which return `undefined` if they pass ------------------------------------------------------
 
-/** `family` begins with the run itself. A refusal that lasts comes before one that waiting would end. */
-const checkFamily = (
-  { messages, queues }: ClusterState,
-  family: ReadonlyArray<Request>
-): Refusal | undefined => {
-  const children = family.slice(1)
-  for (const member of family) {
-    const refusal = checkNoDeletedChild(messages, member)
-    if (refusal !== undefined) return refusal
-  }
-  const shared = children.find((child) => isShared(messages, child))
-  if (shared !== undefined)
-    return `someone else has also asked for its child ${nameOf(shared)}, which therefore must not run again. ${useAnotherKey}`
-  const active = children.find(isActive)
-  if (active !== undefined) return `its child ${describe(active)}. Interrupt the child first`
-  const withJob = family.find(({ id }) => queues.hasJobsOf(id))
-  if (withJob === undefined) return undefined
-  return `a job of ${nameOf(withJob)} is still in its queue. Let a worker finish it first`
-}
+const useAnotherKey = "Start a new workflow with another idempotency key instead"
 
-/** A replay would ask for a deleted child, and die. */
+/** Returns the refusal for the first run that fails the check. */
+const checkEach = (
+  runs: ReadonlyArray<Request>,
+  check: (run: Request) => Refusal | undefined
+): Refusal | undefined => runs.map(check).find((refusal) => refusal !== undefined)
+
+/** A marked child must not be retried by itself, because the next request for it would replace it midway. */
+export const checkNoRestartMark = (messages: Messages, run: Request): Refusal | undefined =>
+  Marks.has(messages, run, "restart")
+    ? "its parent was retried from the start, and will run it again. Retry the parent instead"
+    : undefined
+
+/** A replay that asks for a deleted child would die with `WorkflowDeleted`. */
 export const checkNoDeletedChild = (messages: Messages, run: Request): Refusal | undefined => {
   const deleted = awaitedChildrenOf(messages, run).find(isTombstone)
   return deleted === undefined ? undefined : `its child ${nameOf(deleted)} was deleted. ${useAnotherKey}`
 }
 
-/** A marked child must not be retried by itself, because the next request for it would replace it midway. */
-export const checkNotMarked = (messages: Messages, run: Request): Refusal | undefined =>
-  awaitsRestart(messages, run)
-    ? "its parent was retried from the start, and will run it again. Retry the parent instead"
+const checkNotShared = (messages: Messages, child: Request): Refusal | undefined =>
+  isShared(messages, child)
+    ? `someone else has also asked for its child ${nameOf(child)}, which therefore must not run again. ${useAnotherKey}`
+    : undefined
+
+const checkNotActive = (child: Request): Refusal | undefined =>
+  isActive(child) ? `its child ${describe(child)}. Interrupt the child first` : undefined
+
+/** The new execution would take the result of a job that the old one has queued for its own. */
+const checkNoJob = ({ queues }: ClusterState, run: Request): Refusal | undefined =>
+  queues.hasJobsOf(run.id)
+    ? `a job of ${nameOf(run)} is still in its queue. Let a worker finish it first`
     : undefined
 
 const nameOf = (run: Request): string => `${workflowNameOf(run)} ${run.entityId}`

@@ -1,28 +1,29 @@
 /**
  * The command `SaveRequest`, in each version of `ClusterMachine`. It saves a request, and returns `null`. If
  * the request is a duplicate, it returns the id and the last reply of the original instead. The command also
- * deletes expired requests, and the versions differ in which workflows they keep.
+ * deletes expired requests, and the versions differ in which workflows they keep. `Lifetimes.ts` defines the
+ * terms.
  */
 import type { ApplyMeta } from "@effect-raft/core/StateMachine"
 import * as Schema from "effect/Schema"
 import type { ClusterState } from "../machine/ClusterState.ts"
 import {
-  clockType,
+  isWorkflowEntity,
   isWorkflowRun,
-  isWorkflowType,
   NewRequest,
   Reply,
   type Request,
   runKey
 } from "../machine/Message.ts"
 import { IdTaken, MessagesFull } from "../machine/MessageError.ts"
-import { type Expiry, type Limits, type Messages, pastRetention } from "../machine/Messages.ts"
+import { type Expiry, type Messages, pastRetention } from "../machine/Messages.ts"
+import * as Deletions from "./Deletions.ts"
 import * as EarlierRules from "./EarlierRules.ts"
+import * as ExpiryOfVersion2 from "./ExpiryOfVersion2.ts"
 import * as Holds from "./Holds.ts"
-import * as Lifetimes from "./Lifetimes.ts"
+import * as Marks from "./Marks.ts"
 import * as Restarts from "./Restarts.ts"
-import { awaitsRestart } from "../workflows/Runs.ts"
-import * as Tombstones from "./Tombstones.ts"
+import { markIfShared } from "./SharedChildren.ts"
 import * as Upgrade from "./Upgrade.ts"
 
 const schemas = {
@@ -42,6 +43,57 @@ type Result =
   | { readonly state: ClusterState; readonly success: typeof schemas.success.Type }
   | { readonly error: typeof schemas.error.Type }
 
+export const ofVersion0 = {
+  ...schemas,
+  apply: (state: ClusterState, payload: Payload, meta: ApplyMeta): Result =>
+    save(state, payload, meta, EarlierRules.expiryOfVersion0(state.messages))
+}
+
+export const ofVersion1 = {
+  ...schemas,
+  apply: (state: ClusterState, payload: Payload, meta: ApplyMeta): Result =>
+    save(state, payload, meta, EarlierRules.expiryOfVersion1(state.messages), (original) =>
+      Holds.addForDuplicate(state.messages, payload.request, original, meta)
+    )
+}
+
+export const ofVersion2 = {
+  ...schemas,
+  apply: (state: ClusterState, payload: Payload, meta: ApplyMeta): Result => {
+    const context = { state, limits: payload, now: meta }
+    Upgrade.advance(state, meta)
+    ExpiryOfVersion2.deleteExpiredHolders(context)
+    return saveOrAnswer(state, payload, meta, ExpiryOfVersion2.expiry(context))
+  }
+}
+
+/**
+ * Like {@link save}, but a deleted workflow answers by itself, and a child with a restart mark is replaced.
+ */
+const saveOrAnswer = (state: ClusterState, payload: Payload, meta: ApplyMeta, expiry: Expiry): Result => {
+  const { messages } = state
+  const { request } = payload
+  // If the request is for a workflow that has expired, delete that first. Otherwise a result that comes early
+  // for the next workflow with that key would go to the old one.
+  const storedRun = targetRunOf(messages, request)
+  if (storedRun !== undefined) messages.deleteIfExpired(storedRun, pastRetention(payload, meta), expiry)
+
+  const tombstone = Deletions.findTombstone(messages, request)
+  if (tombstone !== undefined) return { state, success: Deletions.answer(messages, request, tombstone, meta) }
+
+  const run = targetRunOf(messages, request)
+  if (isWorkflowRun(request) && run !== undefined && Marks.has(messages, run, "restart")) {
+    if (messages.withIds([request.id]).length > 0) return { error: new IdTaken({ id: request.id }) }
+    Restarts.replaceRun(state, run, request, meta)
+    return { state, success: null }
+  }
+
+  return save(state, payload, meta, expiry, (original) => {
+    Holds.addForDuplicate(messages, request, original, meta)
+    markIfShared(messages, request, original, meta)
+  })
+}
+
 /** Saves the request. If it is a duplicate, `onDuplicate` gets the original. */
 const save = (
   state: ClusterState,
@@ -58,60 +110,6 @@ const save = (
   return { state, success: { id: original.id, reply: original.replies.at(-1) ?? null } }
 }
 
-export const ofVersion0 = {
-  ...schemas,
-  apply: (state: ClusterState, payload: Payload, meta: ApplyMeta): Result =>
-    save(state, payload, meta, EarlierRules.expiry(state.messages, 0))
-}
-
-export const ofVersion1 = {
-  ...schemas,
-  apply: (state: ClusterState, payload: Payload, meta: ApplyMeta): Result =>
-    save(state, payload, meta, EarlierRules.expiry(state.messages, 1), (original) =>
-      Holds.holdChild(state.messages, payload.request, original, meta)
-    )
-}
-
-export const ofVersion2 = {
-  ...schemas,
-  apply: (state: ClusterState, payload: Payload, meta: ApplyMeta): Result => {
-    const { messages } = state
-    const { request } = payload
-    Upgrade.advance(state, meta)
-    const expiry = Lifetimes.beginExpiry(state, payload, meta)
-    const run = findUnexpiredRun(messages, request, payload, meta, expiry)
-
-    const tombstone = Tombstones.tombstoneFor(messages, request)
-    if (tombstone !== undefined)
-      return { state, success: Tombstones.answer(messages, request, tombstone, meta) }
-
-    if (run !== undefined && isWorkflowRun(request) && awaitsRestart(messages, run)) {
-      if (messages.withIds([request.id]).length > 0) return { error: new IdTaken({ id: request.id }) }
-      Restarts.replaceRun(state, run, request, meta)
-      return { state, success: null }
-    }
-
-    return save(state, payload, meta, expiry, (original) => {
-      Holds.holdChild(messages, request, original, meta)
-      Holds.markShared(messages, request, original, meta)
-    })
-  }
-}
-
-/**
- * Returns the run or the tombstone of the workflow that this request is for, after deleting it if it has
- * expired. Otherwise a result that comes early for the next workflow with that key would go to the old one.
- */
-const findUnexpiredRun = (
-  messages: Messages,
-  { entityId, entityType }: NewRequest,
-  limits: Limits,
-  meta: ApplyMeta,
-  expiry: Expiry
-): Request | undefined => {
-  if (!isWorkflowType(entityType) || entityType === clockType) return undefined
-  const run = messages.withKey(runKey(entityType, entityId))
-  if (run === undefined || messages.deleteIfExpired(run, pastRetention(limits, meta), expiry))
-    return undefined
-  return run
-}
+/** The run or the tombstone of the workflow that this request is addressed to, if there is one. */
+const targetRunOf = (messages: Messages, { entityId, entityType }: NewRequest): Request | undefined =>
+  isWorkflowEntity(entityType) ? messages.withKey(runKey(entityType, entityId)) : undefined

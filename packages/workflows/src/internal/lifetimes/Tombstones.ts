@@ -1,108 +1,70 @@
 /**
- * Deletes a workflow, from version 2 of `ClusterMachine` on.
+ * Stores tombstones. A _tombstone_ takes the place of a deleted workflow's run, and keeps the workflow's
+ * idempotency key taken until it expires. `Deletions.ts` decides when one is added, and what it answers.
  *
- * A deletion does not free the workflow's key, because messages for the old workflow may still be on their
- * way, such as an approval or the result of a job. A new workflow with that key would take them for its own.
- * So the run is replaced with a _tombstone_, which has the run's id, key and links, and expires like a
- * workflow.
- *
- * A tombstone's reply is the defect `WorkflowDeleted`, with which it answers whatever is sent to its workflow
- * or by it. `storage/Saving.ts` recognizes that reply: a start dies, the deleted workflow stops at its next
- * step, and anything else is dropped.
+ * It is stored as a finished request with the id and the primary key of the run. Its only reply is the defect
+ * `WorkflowDeleted`. A caller that is still waiting for the run asks for the replies to that id, and so
+ * learns of the deletion.
  */
-import type { ClusterState } from "../machine/ClusterState.ts"
-import {
-  isSettled,
-  isTombstone,
-  isWorkflowType,
-  type NewRequest,
-  type Reply,
-  type Request,
-  Tags
-} from "../machine/Message.ts"
-import type { Messages, Moment } from "../machine/Messages.ts"
-import { deleteStep, describe, isActive, type Refusal } from "../workflows/Actions.ts"
-import { addHold } from "./Holds.ts"
-import { outcomeOf } from "../workflows/Outcome.ts"
-import { holdFor, parentsOf } from "../workflows/Runs.ts"
+import * as Option from "effect/Option"
+import * as Schema from "effect/Schema"
+import { type Moment, type Reply, type Request, Tags } from "../machine/Message.ts"
+import type { Messages } from "../machine/Messages.ts"
 
-// The reply is stored, so its id and body are a format. Effect never gives a reply the id 0.
-const replyId = "0"
-const bodyPrefix = '{"_tag":"Failure","cause":[{"_tag":"Die","defect":{"name":"WorkflowDeleted","message":'
-const bodySuffix = "}}]}"
-
-/** The execution id of the workflow whose tombstone has this reply; `undefined` for any other reply. */
-export const deletedIdOf = ({ body, id }: Pick<Reply, "body" | "id">): string | undefined =>
-  id === replyId && body.startsWith(bodyPrefix)
-    ? (JSON.parse(body.slice(bodyPrefix.length, -bodySuffix.length)) as string)
-    : undefined
-
-/** Deletes one workflow. Even with `force`, it is left to an unfinished parent, which would wait forever. */
-export const remove = (
-  state: ClusterState,
-  run: Request,
-  force: boolean,
-  now: Moment
-): Refusal | undefined => {
-  const { messages } = state
-  if (!force && isActive(run))
-    return `it is ${outcomeOf(run).state}. Interrupt it first, or force the deletion to skip its compensations`
-  // Of workflows that wait for each other, one has to go first.
-  const parent = parentsOf(messages, run).find((each) => !isSettled(each) && !awaits(messages, run, each))
-  if (parent !== undefined)
-    return `its parent ${describe(parent)}, and needs its result. Interrupt or delete the parent first`
-
-  const requests = messages.ofEntity(run.entityType, run.entityId)
-  for (const request of requests) if (request.tag === "deferred") deleteStep(state, run, request)
-  messages.deleteRun(run)
-  const body = bodyPrefix + JSON.stringify(run.entityId) + bodySuffix
-  // The tombstone keeps the run's id, so that a caller which is waiting for the run gets its reply.
+/** Stores the tombstone for a run that has just been removed from `messages`. */
+export const add = (messages: Messages, run: Request, now: Moment): void =>
   messages.restore({
     ...run,
     tag: Tags.tombstone,
     body: "{}",
     parent: null,
-    replies: [{ id: replyId, sequence: null, body, isSuspended: false, isAcknowledged: false }],
+    replies: [makeReply(run.entityId)],
     signals: [],
     endedMillis: now.timestampMillis
   })
-  for (const link of requests) if (link.parent !== null) addHold(messages, link, now)
-  return undefined
+
+/** Lets the tombstone expire `keepFinished` from now, as if its workflow had just been deleted. */
+export const renew = (messages: Messages, tombstone: Request, now: Moment): void =>
+  messages.replace({ ...tombstone, endedMillis: now.timestampMillis })
+
+export const withExecutionId = (messages: Messages, executionId: string): Request | undefined =>
+  messages.workflows.tombstones.get(executionId)
+
+export const replyOf = (tombstone: Request): Reply => tombstone.replies[0]!
+
+/** If this is the reply of a tombstone, returns the execution id of the deleted workflow. */
+export const deletedIdOf = ({ body, id }: Pick<Reply, "body" | "id">): string | undefined => {
+  if (id !== replyId) return undefined
+  return Option.getOrUndefined(decodeExit(body))?.cause[0].defect.message
 }
 
-/** Whether `run` is `other`, or waits for it, directly or through its children. */
-const awaits = (messages: Messages, run: Request, other: Request): boolean => {
-  // The loop also visits the runs that it adds to the set.
-  const waiting = new Set([other])
-  for (const each of waiting) for (const parent of parentsOf(messages, each)) waiting.add(parent)
-  return waiting.has(run)
-}
+// --- the stored reply -----------------------------------------------------------------------------------
+// Snapshots contain it, so its id and its JSON text, including the order of the fields, can't change.
 
-/** The tombstone of the workflow that sends this request, or else of the one that it is for. */
-export const tombstoneFor = (messages: Messages, request: NewRequest): Request | undefined => {
-  if (!isWorkflowType(request.entityType)) return undefined
-  const sender = request.tag === "run" ? messages.withKey(request.parent) : undefined
-  if (sender !== undefined && isTombstone(sender)) return sender
-  return messages.workflows.tombstones.get(request.entityId)
-}
+/** Effect never gives a reply this id, so no workflow's own result can be mistaken for a deletion. */
+const replyId = "0"
 
-/** Answers a request in place of the deleted workflow, and stores nothing of it. */
-export const answer = (
-  messages: Messages,
-  request: NewRequest,
-  tombstone: Request,
-  { timestampMillis }: Moment
-): { readonly id: string; readonly reply: Reply | null } => {
-  const deletion = { id: tombstone.id, reply: tombstone.replies[0]! }
-  if (request.primaryKey === tombstone.primaryKey) {
-    // A parent that has started this child without waiting for it is only being replayed, and must go on.
-    const { primaryKey, tag } = holdFor(request)
-    const isReplay = tag === "detachedHold" && messages.withKey(primaryKey) !== undefined
-    return isReplay ? { ...deletion, reply: null } : deletion
+/** An encoded exit with the defect `WorkflowDeleted`, whose `message` is the workflow's execution id. */
+const DeletedExit = Schema.TaggedStruct("Failure", {
+  cause: Schema.Tuple([
+    Schema.TaggedStruct("Die", {
+      defect: Schema.Struct({ name: Schema.Literal("WorkflowDeleted"), message: Schema.String })
+    })
+  ])
+})
+
+const decodeExit = Schema.decodeUnknownOption(Schema.fromJsonString(DeletedExit))
+
+const makeReply = (executionId: string): Reply => {
+  const exit: typeof DeletedExit.Type = {
+    _tag: "Failure",
+    cause: [{ _tag: "Die", defect: { name: "WorkflowDeleted", message: executionId } }]
   }
-  // The old workflow still sends or gets messages, so its retention begins again. A start does not have that
-  // effect, or a caller that keeps trying would keep the key taken forever.
-  messages.remove(tombstone)
-  messages.restore({ ...tombstone, endedMillis: timestampMillis })
-  return deletion
+  return {
+    id: replyId,
+    sequence: null,
+    body: JSON.stringify(exit),
+    isSuspended: false,
+    isAcknowledged: false
+  }
 }

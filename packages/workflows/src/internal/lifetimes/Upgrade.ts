@@ -1,111 +1,117 @@
 /**
- * Brings stored workflows to version 2 of `ClusterMachine`.
+ * Protects the children of workflows that were stored before version 2 of `ClusterMachine`. The commands
+ * `SaveRequest` and `SaveReplies` drive it. `Lifetimes.ts` defines the terms.
  *
- * Version 0 did not record that a workflow had asked for a child which had already ended, and only a replay
- * can find that out. So each workflow that can still run gets a _blanket hold_, which keeps every workflow
- * that ended before it stopped. A suspended workflow is woken, and loses that hold when it has been replayed,
- * because the replay adds ordinary holds. A failed one keeps it until it is retried or deleted, or expires.
+ * Suppose that under version 0, Receipt has asked for Charge after Charge had ended, and now sleeps. Version
+ * 0 stored no link between them, so Charge could expire, and Receipt's replay would charge again. Only a
+ * replay can show which children Receipt needs. So the upgrade takes three steps:
  *
- * This is not the version's `migrate`, for two reasons. A node also runs `migrate` on its live state, to
- * answer a new query before the switch. And one step for all workflows could block the nodes for longer than
- * an election timeout. So each saved request or reply adds a batch of holds, and no workflow expires before
- * the last.
+ * 1. It gives each workflow that can still run a _blanket hold_, which keeps every workflow that had ended
+ *    when this _holder_ stopped. Nothing expires until all these holds are added.
+ * 2. It wakes each suspended holder. The replay asks for its children again, which now stores the links.
+ * 3. It removes the blanket hold when that replay has suspended again. A failed holder is not replayed until
+ *    an operator retries it, so its hold stays.
  *
- * Only a few workflows are woken at a time. A runner reads its messages in order, so new workflows, approvals
- * and timers would otherwise wait for all the replays.
+ * Each command does only a little of this. Visiting all workflows at once could block the nodes for longer
+ * than an election timeout. And a runner reads its messages in order, so if all holders were woken at once,
+ * new workflows, approvals and timers would wait for all the replays.
+ *
+ * The version's `migrate` can't do even the first batch, because a node also runs `migrate` on its live
+ * state, to answer a new query before the switch.
  */
 import type { ClusterState } from "../machine/ClusterState.ts"
-import { type Request, Tags } from "../machine/Message.ts"
-import type { Messages, Moment } from "../machine/Messages.ts"
-import { addMark } from "./Holds.ts"
-import { canRunAgain } from "./Lifetimes.ts"
+import type { Moment, Request } from "../machine/Message.ts"
+import type { Messages } from "../machine/Messages.ts"
 import { outcomeOf } from "../workflows/Outcome.ts"
+import * as BlanketHolds from "./BlanketHolds.ts"
+import { canRunAgain } from "./Lifetimes.ts"
 
-// These numbers are a format, because they decide what each entry does.
-/** How many workflows one command gives a hold. */
+// These numbers are a format, because they decide what each log entry does.
+/** How many workflows one command visits in step 1. */
 const batchSize = 200
-/** How many workflows the upgrade replays at a time. */
+/** How many holders may be in the phase `Replaying` at a time. */
 const maxReplays = 32
-/** A replay counts at most for this time, so that workflows without a runner can't block the others. */
+/** After this time, a replay gives up its place, so that workflows without a runner can't block the rest. */
 const replayCountsMillis = 10_000
 
-const holdType = "Workflow/-/Upgrade"
-/**
- * A blanket hold has one of these as its entity id, so that the index of entities lists each group in order.
- * Its workflow waits to be woken, counts towards `maxReplays`, or does neither.
- */
-const Groups = { waiting: "waiting", replaying: "replaying", other: "" } as const
-
-const anyWorkflow = { name: null, state: null, fromMillis: null, untilMillis: null }
-
-/** Takes the next step of the upgrade, if any is left. */
+/** Does the next part of steps 1 and 2, if any is left. */
 export const advance = (state: ClusterState, now: Moment): void => {
-  holdNextBatch(state, now)
-  wakeNext(state.messages, now)
+  addNextHolds(state, now)
+  freeReplayPlaces(state.messages, now)
+  wakeNextHolders(state.messages, now)
 }
 
-/** Adds the holds for the next batch of the workflows that are older than version 2, newest first. */
-const holdNextBatch = (state: ClusterState, now: Moment): void => {
-  if (state.upgradeCursor === 0) return
-  const { messages } = state
-  const runs = messages.workflows.newest({ ...anyWorkflow, cursor: state.upgradeCursor, limit: batchSize })
-  for (const run of runs) if (canRunAgain(run)) addBlanketHold(messages, run, now)
-  state.upgradeCursor = runs.length < batchSize ? 0 : runs.at(-1)!.arrival
-}
-
-/** Wakes as many of the waiting workflows as `maxReplays` allows. */
-const wakeNext = (messages: Messages, now: Moment): void => {
-  let replays = 0
-  for (const hold of messages.ofEntity(holdType, Groups.replaying)) {
-    const { endedMillis, openedMillis } = messages.withKey(hold.parent)!
-    if (endedMillis === null && now.timestampMillis < openedMillis + replayCountsMillis) replays += 1
-    else update(messages, hold, { entityId: Groups.other })
-  }
-
-  const waiting = messages.eachOfEntity(holdType, Groups.waiting)
-  for (const hold of waiting.take(maxReplays - replays).toArray()) {
-    const run = messages.withKey(hold.parent)!
-    if (outcomeOf(run).state === "suspended") {
-      // A woken run keeps its delivery index, but its next execution counts as a new one.
-      update(messages, hold, { entityId: Groups.replaying, position: run.position - 1 })
-      messages.wake(run, now)
-    } else {
-      // Something else has woken it meanwhile.
-      update(messages, hold, { entityId: Groups.other })
+/** Step 3. Call this when the request with this id has got a reply. */
+export const handleReply = (messages: Messages, requestId: string, now: Moment): void => {
+  const hold = BlanketHolds.ofRun(messages, requestId)
+  if (hold === undefined) return
+  const { firstNewDelivery, holder } = hold
+  switch (outcomeOf(holder).state) {
+    case "running":
+    case "failed":
+      // The holder may not have asked for all its children yet.
+      return
+    case "completed":
+    case "interrupted":
+      return BlanketHolds.remove(messages, hold)
+    case "suspended": {
+      BlanketHolds.remove(messages, hold)
+      // An execution that was under way during the upgrade may have asked for a child before it, without a
+      // link. Its holder starts over with a new hold, and so is woken once more.
+      const hasStoredAllLinks = holder.position >= firstNewDelivery
+      if (!hasStoredAllLinks) addHold(messages, holder, now)
     }
   }
 }
 
-/**
- * Call this when a request has got a reply. The `position` of a blanket hold is the last delivery index of
- * its run whose execution may have begun before the upgrade, and so may have left no holds.
- */
-export const noteReply = (messages: Messages, requestId: string, now: Moment): void => {
-  const hold = messages.withKey(holdKeyOf(requestId))
-  if (hold === undefined) return
-  const run = messages.withKey(hold.parent)!
-  const { state } = outcomeOf(run)
-  // A workflow that fails may not have asked for every child yet.
-  if (state === "failed" || state === "running") return
-  messages.remove(hold)
-  if (state === "suspended" && run.position <= hold.position) addBlanketHold(messages, run, now)
+/** Step 1, for the next batch of workflows. The batches go from the newest workflow to the oldest. */
+const addNextHolds = (state: ClusterState, now: Moment): void => {
+  const { messages, upgrade } = state
+  if (upgrade._tag === "AllHoldsAdded") return
+  const cursor = upgrade._tag === "AddingHolds" ? upgrade.lastVisitedArrival : null
+  const anyWorkflow = { name: null, state: null, fromMillis: null, untilMillis: null }
+  const batch = messages.workflows.newest({ ...anyWorkflow, cursor, limit: batchSize })
+  for (const run of batch) if (canRunAgain(run)) addHold(messages, run, now)
+
+  const isLastBatch = batch.length < batchSize
+  state.upgrade = isLastBatch
+    ? { _tag: "AllHoldsAdded" }
+    : { _tag: "AddingHolds", lastVisitedArrival: batch.at(-1)!.arrival }
 }
 
-const addBlanketHold = (messages: Messages, run: Request, now: Moment): void => {
-  const hold = {
-    shard: run.shard,
-    entityType: holdType,
-    entityId: outcomeOf(run).state === "suspended" ? Groups.waiting : Groups.other,
-    tag: Tags.blanketHold,
-    primaryKey: holdKeyOf(run.id),
-    parent: run.primaryKey
+const addHold = (messages: Messages, holder: Request, now: Moment): void =>
+  BlanketHolds.add(messages, {
+    holder,
+    phase: isSuspended(holder) ? "Waiting" : "Idle",
+    // A holder that is running has not stopped yet, and may have asked for any workflow up to now.
+    coversUntilMillis: holder.endedMillis ?? now.timestampMillis,
+    // `position` is the delivery index of the holder's latest execution, which may be an old one.
+    firstNewDelivery: holder.position + 1
+  })
+
+/** Takes the holders whose replays have ended, or take too long, out of the phase `Replaying`. */
+const freeReplayPlaces = (messages: Messages, now: Moment): void => {
+  for (const hold of BlanketHolds.inPhase(messages, "Replaying")) {
+    const hasEnded = hold.holder.endedMillis !== null
+    const takesTooLong = now.timestampMillis >= hold.holder.openedMillis + replayCountsMillis
+    if (hasEnded || takesTooLong) BlanketHolds.update(messages, hold, { phase: "Idle" })
   }
-  addMark(messages, hold, { index: run.position, timestampMillis: run.endedMillis ?? now.timestampMillis })
 }
 
-const update = (messages: Messages, hold: Request, changes: Partial<Request>): void => {
-  messages.remove(hold)
-  messages.restore({ ...hold, ...changes })
+/** Step 2, for as many waiting holders as `maxReplays` allows. */
+const wakeNextHolders = (messages: Messages, now: Moment): void => {
+  const freePlaces = maxReplays - BlanketHolds.inPhase(messages, "Replaying").length
+  for (const hold of BlanketHolds.inPhase(messages, "Waiting", freePlaces)) {
+    const { holder } = hold
+    if (isSuspended(holder)) {
+      // `wake` delivers the run again under the index that it has, so that index now means a new execution.
+      BlanketHolds.update(messages, hold, { phase: "Replaying", firstNewDelivery: holder.position })
+      messages.wake(holder, now)
+    } else {
+      // Something else, such as a timer, has woken the holder meanwhile.
+      BlanketHolds.update(messages, hold, { phase: "Idle" })
+    }
+  }
 }
 
-const holdKeyOf = (runId: string): string => `${Tags.blanketHold}/${runId}`
+const isSuspended = (run: Request): boolean => outcomeOf(run).state === "suspended"
