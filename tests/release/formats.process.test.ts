@@ -71,6 +71,12 @@ const versions = fs.readdirSync(recordingsRoot).filter((name) => /^(\d+\.\d+\.\d
 /** These releases had no lanes, and so have no recording of paused ones. */
 const versionsBeforeLanes = ["85a80ca3c", "61baa8373"]
 
+/**
+ * These releases did not store which children a workflow had read. Once their dead workflows have outlived
+ * `keepFinished`, such a child may be gone, so a retry needs `force`.
+ */
+const versionsBeforeLinks = ["85a80ca3c", "61baa8373"]
+
 /** Each file of recorded messages, with today's codecs for them. */
 const protocols: Record<string, Readonly<Record<string, Format>>> = {
   "peers.json": PeerFormats.formats,
@@ -176,11 +182,17 @@ const checkStoreBackup = Effect.fnUntraced(function* (version: string) {
   expect(answers).toMatchObject({ [allKeys]: recordedAnswers[allKeys] })
 })
 
+/** Asserts that a plain retry of this dead workflow of an early release is refused. */
+const expectRetryNeedsForce = Effect.fnUntraced(function* (id: string) {
+  const { message } = yield* Effect.flip(RaftWorkflows.use(({ retry }) => retry(id)))
+  expect(message).toMatch(/started by an earlier release.*--force/)
+})
+
 /**
- * Starts the purchases on `directory` twice: a minute after the recording, and at `laterTime`, when their
- * sleeps are over. Asserts that all of them finish, and execute only the steps that the recording has not.
+ * Starts the purchases on `directory` twice: a minute after the recording, and a month later, when their
+ * sleeps are over. Asserts that they execute only the steps that the recording has not.
  */
-const checkPurchases = Effect.fnUntraced(function* (directory: string) {
+const checkPurchases = Effect.fnUntraced(function* (version: string, directory: string) {
   const { awaitState, Purchase, purchases } = SharedWorkflows
   const steps: Array<string> = []
   const node = SharedWorkflows.layer(directory, { onStep: (step) => steps.push(step), hasBug: () => false })
@@ -192,16 +204,25 @@ const checkPurchases = Effect.fnUntraced(function* (directory: string) {
   expect(steps).toEqual([])
 
   // A month later, the payments have outlived `keepFinished`. The suspended purchases continue by themselves,
-  // and the dead ones are retried.
-  const unfinished = purchases.filter(({ state }) => state !== "completed")
+  // and the dead ones are retried. One that has only read its payment must not be forced, or it would pay.
+  const purchasesIn = (wanted: string) =>
+    purchases.filter(({ state }) => state === wanted).map(({ purchase }) => purchase)
+  const force = versionsBeforeLinks.includes(version)
+  const suspended = purchasesIn("suspended")
+  const dead = purchasesIn("failed")
+  const retried = force ? dead.filter(({ id }) => id.endsWith("dead-payer")) : dead
   yield* Effect.gen(function* () {
-    const workflows = yield* RaftWorkflows
-    for (const { purchase, state } of unfinished) {
-      if (state === "failed") yield* workflows.retry(yield* Purchase.executionId(purchase))
+    for (const purchase of suspended) yield* awaitState(purchase, "completed")
+    for (const purchase of dead) {
+      // Like any saved request, this duplicate lets old holds lapse.
+      const id = yield* Purchase.execute(purchase, { discard: true })
+      if (force) yield* expectRetryNeedsForce(id)
+      if (!retried.includes(purchase)) continue
+      yield* RaftWorkflows.use(({ retry }) => retry(id, { force }))
       yield* awaitState(purchase, "completed")
     }
   }).pipe(Effect.provide(node), startingAt(monthAfterRecording))
-  expect(steps.toSorted()).toEqual(unfinished.map(({ purchase }) => `ship ${purchase.id}`).toSorted())
+  expect(steps.toSorted()).toEqual([...suspended, ...retried].map(({ id }) => `ship ${id}`).toSorted())
 })
 
 /**
@@ -326,7 +347,9 @@ for (const version of versions) {
         const id = yield* Orders.start(dead)
         const workflows = yield* RaftWorkflows
         expect(yield* workflows.show(id)).toMatchObject({ state: "failed", error: "TypeError: a bug" })
-        yield* workflows.retry(id)
+        const force = versionsBeforeLinks.includes(version)
+        if (force) yield* expectRetryNeedsForce(id)
+        yield* workflows.retry(id, { force })
         yield* Orders.awaitState(id, "completed")
       }).pipe(Effect.provide(node), startingAt(monthAfterRecording))
       expect(steps).toEqual(["charge sleeping", "charge dead"])
@@ -335,12 +358,14 @@ for (const version of versions) {
 
   describe(`the sleeping, dead and waiting workflows of release ${version} that share children`, () => {
     scenario("repeat no step on their data directory", () =>
-      Effect.flatMap(copyToTemporary(file("shared-workflows/data")), (directory) => checkPurchases(directory))
+      Effect.flatMap(copyToTemporary(file("shared-workflows/data")), (directory) =>
+        checkPurchases(version, directory)
+      )
     )
 
     scenario("repeat no step after a restore of their backup", () =>
       Effect.flatMap(restore(file("shared-workflows/all.backup"), Workflows.member), (directory) =>
-        checkPurchases(directory)
+        checkPurchases(version, directory)
       )
     )
   })

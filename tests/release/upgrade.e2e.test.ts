@@ -408,74 +408,92 @@ describe("a rolling upgrade", () => {
       })
   )
 
-  scenario("with a rollback before the switch, lets workflows finish without repeating a step", () =>
-    Effect.gen(function* () {
-      const earlier = lastRelease
-      const current = Command.root
-      const cluster = yield* MixedCluster.make({ n1: earlier, n2: earlier, n3: earlier }, "workflow-node.ts")
-      const client = Layer.merge(
-        RaftWorkflows.layer,
-        Layer.provide(PersistedQueue.layer, RaftPersistedQueue.layer)
-      ).pipe(
-        Layer.provideMerge(RaftRunner.layer({ runner: false })),
-        Layer.provide(NodeRaft.layerClient(ClusterMachine, cluster.clientOptions))
-      )
-      const deployments = [
-        ["n1", current],
-        ["n2", current],
-        ["n1", earlier],
-        ["n2", earlier],
-        ["n3", current],
-        ["n2", current],
-        ["n1", current]
-      ] as const
-
-      /** Starts an order, and waits until it has saved its deposit, which a restart could repeat before. */
-      const startOrder = (id: string) =>
-        Effect.tap(Orders.start({ id, sleepMillis: 500 }), (executionId) =>
-          Orders.awaitState(executionId, "suspended")
+  scenario(
+    "with a rollback before the switch, lets workflows finish without repeating or undoing a step",
+    () =>
+      Effect.gen(function* () {
+        const earlier = lastRelease
+        const current = Command.root
+        const cluster = yield* MixedCluster.make(
+          { n1: earlier, n2: earlier, n3: earlier },
+          "workflow-node.ts"
         )
-      const finishOrder = (executionId: string, state: RaftWorkflows.State = "completed") =>
-        Effect.andThen(Orders.approve(executionId), Orders.awaitState(executionId, state))
+        const client = Layer.merge(
+          RaftWorkflows.layer,
+          Layer.provide(PersistedQueue.layer, RaftPersistedQueue.layer)
+        ).pipe(
+          Layer.provideMerge(RaftRunner.layer({ runner: false })),
+          Layer.provide(NodeRaft.layerClient(ClusterMachine, cluster.clientOptions))
+        )
+        const upgradeAndRollback = [
+          ["n1", current],
+          ["n2", current],
+          ["n1", earlier],
+          ["n2", earlier]
+        ] as const
+        const upgrade = [
+          ["n3", current],
+          ["n2", current],
+          ["n1", current]
+        ] as const
+        /** The ids of all orders that have been started. */
+        const ids: Array<string> = []
 
-      const steps = Effect.gen(function* () {
-        // A worker of this commit takes from a queue on nodes of the last release.
-        const queue = yield* PersistedQueue.make({ name: "numbers", schema: Schema.Int })
-        yield* queue.offer(7)
-        expect(yield* queue.take(Effect.succeed)).toBe(7)
-
-        // These two orders stay unfinished throughout.
-        const waiting = yield* startOrder("waiting")
-        const dead = yield* startOrder("dead")
-        yield* finishOrder(dead, "failed")
-
-        // One order spans each restart, and is finished while the restarted node leads.
-        for (const [at, [nodeId, checkout]] of deployments.entries()) {
-          const executionId = yield* startOrder(`${at}`)
+        /** Starts an order, and waits until it has saved its deposit, which a restart could repeat before. */
+        const startOrder = Effect.fnUntraced(function* (id: string, sleepMillis: number = 500) {
+          ids.push(id)
+          const executionId = yield* Orders.start({ id, sleepMillis })
+          yield* Orders.awaitState(executionId, "suspended")
+          return executionId
+        })
+        const finishOrder = (executionId: string, state: RaftWorkflows.State = "completed") =>
+          Effect.andThen(Orders.approve(executionId), Orders.awaitState(executionId, state))
+        /** Restarts a node. One order spans the restart, and is finished while the restarted node leads. */
+        const deploy = Effect.fnUntraced(function* (nodeId: "n1" | "n2" | "n3", checkout: string) {
+          const executionId = yield* startOrder(`${ids.length}`)
           yield* cluster.deploy(nodeId, checkout)
           yield* cluster.admin.transferLeadership({ to: nodeId })
           yield* finishOrder(executionId)
           yield* cluster.awaitConfirmedDigests
-        }
+        })
 
-        // All nodes are upgraded now, so the cluster switches to this commit's version of the state machine.
-        const { name, version } = ClusterMachine.internals.machine
-        yield* until(
-          Effect.map(cluster.admin.status, ({ machines }) =>
-            machines.some((machine) => machine.name === name && machine.version === version)
+        const steps = Effect.gen(function* () {
+          // A worker of this commit takes from a queue on nodes of the last release.
+          const queue = yield* PersistedQueue.make({ name: "numbers", schema: Schema.Int })
+          yield* queue.offer(7)
+          expect(yield* queue.take(Effect.succeed)).toBe(7)
+
+          // These two orders stay unfinished throughout.
+          const waiting = yield* startOrder("waiting")
+          const dead = yield* startOrder("dead")
+          yield* finishOrder(dead, "failed")
+
+          for (const [nodeId, checkout] of upgradeAndRollback) yield* deploy(nodeId, checkout)
+
+          // The last release stores this order's timer, which lasts about as long as three restarts.
+          const sleeping = yield* startOrder("sleeping", 20_000)
+          for (const [nodeId, checkout] of upgrade) yield* deploy(nodeId, checkout)
+
+          // All nodes are upgraded now, so the cluster switches to this commit's version of the state
+          // machine.
+          const { name, version } = ClusterMachine.internals.machine
+          yield* until(
+            Effect.map(cluster.admin.status, ({ machines }) =>
+              machines.some((machine) => machine.name === name && machine.version === version)
+            )
           )
-        )
-        NodeFs.writeFileSync(NodePath.join(cluster.root, "fixed"), "")
-        yield* RaftWorkflows.RaftWorkflows.use(({ retry }) => retry(dead))
-        yield* Orders.awaitState(dead, "completed")
-        yield* finishOrder(waiting)
-        yield* cluster.awaitConfirmedDigests
-      })
-      yield* Effect.raceFirst(Effect.provide(steps, client), cluster.stopped)
+          NodeFs.writeFileSync(NodePath.join(cluster.root, "fixed"), "")
+          yield* RaftWorkflows.RaftWorkflows.use(({ retry }) => retry(dead))
+          yield* Orders.awaitState(dead, "completed")
+          yield* finishOrder(waiting)
+          yield* finishOrder(sleeping)
+          yield* cluster.awaitConfirmedDigests
+        })
+        yield* Effect.raceFirst(Effect.provide(steps, client), cluster.stopped)
 
-      const executed = NodeFs.readFileSync(NodePath.join(cluster.root, "steps"), "utf8").trim().split("\n")
-      const ids = ["waiting", "dead", ...deployments.keys()]
-      expect(executed.toSorted()).toEqual(ids.flatMap((id) => [`deposit ${id}`, `charge ${id}`]).toSorted())
-    })
+        const executed = NodeFs.readFileSync(NodePath.join(cluster.root, "steps"), "utf8").trim().split("\n")
+        // A compensation would show as a refund.
+        expect(executed.toSorted()).toEqual(ids.flatMap((id) => [`deposit ${id}`, `charge ${id}`]).toSorted())
+      })
   )
 })

@@ -167,6 +167,7 @@ export const queries = [
   { _tag: "Runners" },
   { _tag: "ProcessesOf", node: "n2", address: secondRunner },
   { _tag: "RequestWithKey", primaryKey: "Order/7/1" },
+  { _tag: "SavedMillis", primaryKey: "Order/7/1" },
   { _tag: "RepliesTo", ids: ["101", "103"], all: true },
   { _tag: "RequestsOfEntity", entityType: "Order", entityId: "7", tag: "Pay" },
   {

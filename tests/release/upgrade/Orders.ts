@@ -14,7 +14,9 @@ import * as DurableClock from "effect/workflow/DurableClock"
 import * as DurableDeferred from "effect/workflow/DurableDeferred"
 import * as Workflow from "effect/workflow/Workflow"
 
-/** Takes a deposit, sleeps, waits for an approval, and charges the rest. */
+/**
+ * Takes a deposit, sleeps, waits for an approval, and charges the rest. If it fails, it refunds the deposit.
+ */
 export const Order = Workflow.make("Order", {
   payload: { id: Schema.String, sleepMillis: Schema.Int },
   idempotencyKey: ({ id }) => id
@@ -24,7 +26,7 @@ export type Order = typeof Order.payloadSchema.Type
 const Approval = DurableDeferred.make("approval")
 
 export interface Options {
-  /** Is called each time that an activity is executed, with a text such as "deposit o1". */
+  /** Is called each time that an activity or a compensation is executed, with a text such as "deposit o1". */
   readonly onStep: (step: string) => void
   /** Whether the order with the id "dead" dies before its charge. */
   readonly hasBug: () => boolean
@@ -35,7 +37,9 @@ export const layer = ({ hasBug, onStep }: Options) =>
     Effect.fnUntraced(function* ({ id, sleepMillis }) {
       const step = (name: string) =>
         Activity.make({ name, execute: Effect.sync(() => onStep(`${name} ${id}`)) })
-      yield* step("deposit")
+      const refund = () => Effect.sync(() => onStep(`refund ${id}`))
+      // The dead order has no compensation, which would stand in the way of its retry.
+      yield* id === "dead" ? step("deposit") : Workflow.withCompensation(step("deposit"), refund)
       // The low threshold makes even a short sleep store a timer.
       yield* DurableClock.sleep({ name: "wait", duration: sleepMillis, inMemoryThreshold: 1 })
       yield* DurableDeferred.await(Approval)

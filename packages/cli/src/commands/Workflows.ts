@@ -140,7 +140,10 @@ const retry = Command.make(
       "from-start",
       "Repeat all steps, and the children that it has started and waited for"
     ),
-    force: booleanFlag("force", "Resume it although its compensations or finalizers have run")
+    force: booleanFlag(
+      "force",
+      "Retry it although its compensations or finalizers have run, or a child from an earlier release may have expired"
+    )
   },
   Effect.fnUntraced(function* (flags) {
     const { parent } = yield* withWorkflows(flags.nodes, ({ retry, show }) =>

@@ -19,7 +19,11 @@ const confirmations = {
     consequence: "The failed steps get one more attempt. Completed steps are not repeated.",
     options: [
       { name: "fromStart", label: "Run it from the start, and repeat all its steps and its own children" },
-      { name: "force", label: "Resume it although its compensations or finalizers have run" }
+      {
+        name: "force",
+        label:
+          "Retry it although its compensations or finalizers have run, or a child from an earlier release may have expired"
+      }
     ]
   },
   interrupt: {

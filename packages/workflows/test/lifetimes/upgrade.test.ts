@@ -1,20 +1,23 @@
 /**
- * The switch to version 2 of `ClusterMachine`, for workflows that version 0 has stored without the links to
- * the children that they share. `tests/release/formats.process.test.ts` opens real directories of earlier
+ * The switch to version 2 or 3 of `ClusterMachine`, for workflows that version 0 has stored without the links
+ * to the children that they share. `tests/release/formats.process.test.ts` opens real directories of earlier
  * releases.
  */
-import { assert, it, vi } from "vitest"
+import * as MachineReads from "@effect-raft/core/internal/machines/host/MachineReads"
+import { assert, describe, it, vi } from "vitest"
+import { ClusterMachine } from "../../src/ClusterMachine.ts"
 import { structure } from "../../src/internal/machine/ClusterSnapshot.ts"
 import { ClusterState } from "../../src/internal/machine/ClusterState.ts"
-
-import { bug, completed, declined, failed, setUp, suspended } from "../support/WorkflowsByHand.ts"
+import { deferredKey } from "../../src/internal/workflows/Runs.ts"
+import { generousLimits } from "../support/Meta.ts"
+import { bug, completed, declined, entityType, failed, setUp, suspended } from "../support/WorkflowsByHand.ts"
 
 // How many workflows one command upgrades, and how many are replayed at a time, as in `Upgrade.ts`.
 const batchSize = 200
 const maxReplays = 32
 
 /** An order has read a charge and stopped with `result`. A mail has ended after that. */
-const setUpShared = (result?: { readonly _tag: string }) => {
+const setUpShared = (version: number, result?: { readonly _tag: string }) => {
   const machine = setUp(0)
   for (const id of ["charge", "unrelated"]) machine.store(id, completed)
   machine.ask("order")
@@ -22,54 +25,59 @@ const setUpShared = (result?: { readonly _tag: string }) => {
   if (result !== undefined) machine.stop("order", result)
   machine.pass(0.1)
   machine.store("mail", completed)
-  machine.switchTo(2)
+  machine.switchTo(version)
   machine.pass()
   return machine
 }
 
-it("a sleeping workflow keeps all that ended before it, until its replay has shown which it needs", () => {
-  const { ask, expire, stateOf, stop } = setUpShared(suspended)
-  assert.deepStrictEqual(expire(), ["charge", "order", "unrelated"])
-  assert.strictEqual(stateOf("order"), "running")
+describe.each([2, 3])("after the switch to version %i", (version) => {
+  it("a sleeping workflow keeps all that ended before it, until its replay has shown which it needs", () => {
+    const { ask, expire, stateOf, stop } = setUpShared(version, suspended)
+    assert.deepStrictEqual(expire(), ["charge", "order", "unrelated"])
+    assert.strictEqual(stateOf("order"), "running")
 
-  ask("charge", "order")
-  stop("order", suspended)
-  assert.deepStrictEqual([expire(), stateOf("order")], [["charge", "order"], "suspended"])
+    ask("charge", "order")
+    stop("order", suspended)
+    assert.deepStrictEqual([expire(), stateOf("order")], [["charge", "order"], "suspended"])
+  })
+
+  it("a workflow that was running at the switch is replayed once more", () => {
+    const { ask, expire, stateOf, stop } = setUpShared(version)
+    ask("trigger")
+    stop("order", suspended)
+    assert.deepStrictEqual(
+      [expire(), stateOf("order")],
+      [["charge", "mail", "order", "unrelated"], "running"]
+    )
+
+    ask("charge", "order")
+    stop("order", suspended)
+    assert.deepStrictEqual([expire(), stateOf("order")], [["charge", "order"], "suspended"])
+  })
+
+  it("a replay that dies before it has asked for its child still keeps it", () => {
+    const { expire, stop } = setUpShared(version, suspended)
+    expire()
+    stop("order", failed(bug))
+    assert.include(expire(), "charge")
+  })
+
+  it("a workflow with a declared error expires with all that it may have read", () => {
+    assert.deepStrictEqual(setUpShared(version, failed(declined)).expire(), [])
+  })
+
+  it("a workflow that is interrupted before its replay has ended loses its blanket hold", () => {
+    const { expire, stop } = setUpShared(version, suspended)
+    expire()
+    stop("order", failed({ _tag: "Interrupt" }))
+    assert.deepStrictEqual(expire(), ["order"])
+  })
 })
 
-it("a workflow that was running at the switch is replayed once more", () => {
-  const { ask, expire, stateOf, stop } = setUpShared()
-  ask("trigger")
-  stop("order", suspended)
-  assert.deepStrictEqual([expire(), stateOf("order")], [["charge", "mail", "order", "unrelated"], "running"])
-
-  ask("charge", "order")
-  stop("order", suspended)
-  assert.deepStrictEqual([expire(), stateOf("order")], [["charge", "order"], "suspended"])
-})
-
-it("a replay that dies before it has asked for its child still keeps it", () => {
-  const { expire, stop } = setUpShared(suspended)
-  expire()
-  stop("order", failed(bug))
-  assert.include(expire(), "charge")
-})
-
-it("a dead workflow keeps all that ended before it, until it is deleted", () => {
-  const { apply, expire } = setUpShared(failed(bug))
+it("in version 2, a dead workflow keeps all that ended before it, until it is deleted", () => {
+  const { apply, expire } = setUpShared(2, failed(bug))
   assert.deepStrictEqual(expire(), ["charge", "order", "unrelated"])
   apply({ _tag: "DeleteWorkflow", id: "order", force: false })
-  assert.deepStrictEqual(expire(), ["order"])
-})
-
-it("a workflow with a declared error expires with all that it may have read", () => {
-  assert.deepStrictEqual(setUpShared(failed(declined)).expire(), [])
-})
-
-it("a workflow that is interrupted before its replay has ended loses its blanket hold", () => {
-  const { expire, stop } = setUpShared(suspended)
-  expire()
-  stop("order", failed({ _tag: "Interrupt" }))
   assert.deepStrictEqual(expire(), ["order"])
 })
 
@@ -87,7 +95,7 @@ const setUpDeclined = (storeFirst: (machine: ReturnType<typeof setUp>) => void) 
   return machine
 }
 
-it("many failed workflows from before the switch expire in batches, although a dead one is older", () => {
+it("in version 2, many failed workflows from before the switch expire in batches, although a dead one is older", () => {
   const { ask, state, stateOf } = setUpDeclined(({ store }) => {
     for (let i = 0; i < 10; i++) store(`charge ${i}`, completed)
     store("dead", failed(bug))
@@ -156,4 +164,15 @@ it("each command upgrades one batch, nothing expires before the last, and a snap
 
   for (let i = 0; i < 2; i++) ask("charge")
   assert.deepStrictEqual([state().upgrade._tag, stateOf("charge")], ["AllHoldsAdded", "completed"])
+})
+
+it("the time at which a request was saved can be read before the switch to version 3", () => {
+  const { approve, instance, pass } = setUp(2)
+  pass()
+  approve("order")
+  const { machine } = ClusterMachine.internals
+  const primaryKey = deferredKey({ entityType, entityId: "order" }, "approval")
+  const query = { _tag: "SavedMillis", primaryKey }
+  const answer = MachineReads.ask(machine, instance.view(), machine.query.encode(query))
+  assert.strictEqual(machine.decodeAnswer("SavedMillis", answer).value, generousLimits.keepFinishedMillis)
 })

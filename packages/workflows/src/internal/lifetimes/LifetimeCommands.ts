@@ -1,5 +1,5 @@
 /**
- * The commands and queries that version 2 of `ClusterMachine` replaces, so that only expiry frees a
+ * The commands and queries that versions 2 and 3 of `ClusterMachine` replace, so that only expiry frees a
  * workflow's idempotency key (see `Lifetimes.ts`). This file connects their Schemas to the rules in this
  * folder. `SaveRequest` has a file of its own.
  *
@@ -43,6 +43,21 @@ const SaveReplies = {
     for (const { requestId } of replies) Upgrade.handleReply(state.messages, requestId, meta)
     Upgrade.advance(state, meta)
     return { state }
+  }
+}
+
+/**
+ * Like `SaveReplies`, but a restarted workflow that reports its interruption gives up restarting its
+ * children.
+ */
+const SaveRepliesOfVersion3 = {
+  ...SaveReplies,
+  apply: (state: ClusterState, payload: Payload<typeof saveRepliesFields>, meta: ApplyMeta) => {
+    const result = SaveReplies.apply(state, payload, meta)
+    if ("error" in result) return result
+    const answered = state.messages.withIds(payload.replies.map(({ requestId }) => requestId))
+    for (const request of answered) Restarts.dropMarksIfInterrupted(state.messages, request)
+    return result
   }
 }
 
@@ -119,7 +134,7 @@ const RetryWorkflow = {
     meta: ApplyMeta
   ) =>
     applyAction(state, "retry", id, (run) =>
-      fromStart ? Restarts.restart(state, run, meta) : Retries.retry(state, run, force, meta)
+      fromStart ? Restarts.restart(state, run, force, meta) : Retries.retry(state, run, force, meta)
     )
 }
 
@@ -158,3 +173,5 @@ export const ofVersion2 = {
   commands: { SaveReplies, DeleteEntity, DeleteFinished, OfferElement, RetryWorkflow, DeleteWorkflow },
   queries: { ChildrenToRetry, RequestsOfEntity }
 }
+
+export const ofVersion3 = { commands: { SaveReplies: SaveRepliesOfVersion3 } }

@@ -24,7 +24,8 @@
  * 2. A workflow expires `keepFinished` after its last message, unless it has a job in a queue, a defect has
  *    ended it, or it has a parent that can still be replayed or retried.
  * 3. A workflow from before version 2 may lack links to its children. Until it has been replayed, its blanket
- *    hold keeps every workflow that had ended when it stopped (`Upgrade.ts`).
+ *    hold keeps every workflow that had ended when it stopped (`Upgrade.ts`). From version 3 on, the hold of
+ *    a failed workflow ends after `keepFinished` (`Lapses.ts`).
  *
  * A defect keeps a workflow for an operator, because a bug may have stopped it between charging and shipping.
  * A declared error doesn't: a declined card is an ordinary result, and such results would fill the memory.

@@ -13,6 +13,8 @@ export type Mark =
    * (see `Restarts.ts`). The mark is deleted when the owner completes or is deleted.
    */
   | { readonly kind: "restart"; readonly owner: Request }
+  /** The workflow's blanket hold has lapsed, so a child that it needs may be gone (see `Lapses.ts`). */
+  | { readonly kind: "lapsed" }
 
 type Kind = Mark["kind"]
 
@@ -33,6 +35,17 @@ export const has = (messages: Bookkeeping.Store, run: Request, kind: Kind): bool
 export const remove = (messages: Bookkeeping.Store, run: Request, kind: Kind): void => {
   const stored = messages.withKey(keyOf(run, kind))
   if (stored !== undefined) messages.remove(stored)
+}
+
+/** The restarted ancestor that has marked this child, if the child has a restart mark. */
+export const restartOwnerOf = (messages: Bookkeeping.Store, child: Request): Request | undefined => {
+  const stored = messages.withKey(keyOf(child, "restart"))
+  return stored === undefined ? undefined : messages.withKey(stored.parent)
+}
+
+/** Removes the restart marks that the restarts of `owner` have left on its descendants. */
+export const removeRestartMarksOf = (messages: Bookkeeping.Store, owner: Request): void => {
+  for (const stored of Bookkeeping.ownedBy(messages, owner).filter(isRestartMark)) messages.remove(stored)
 }
 
 /** Whether this request to a workflow stores its restart mark. */

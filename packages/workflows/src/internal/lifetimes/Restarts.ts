@@ -10,7 +10,8 @@
  *    free its idempotency key. So Charge keeps its old result for now, and only gets a _restart mark_.
  * 3. The next request for Charge, which normally comes from Order, calls {@link replaceRun}. Charge then runs
  *    from its start, with the payload of that request.
- * 4. If Order completes without asking for Charge, the mark is deleted, and Charge stays as it was.
+ * 4. If Order completes without asking for Charge, the mark is deleted, and Charge stays as it was. From
+ *    version 3 on, the same goes if Order is interrupted.
  *
  * Marks go to Order's _own descendants_: the children that Order has started and waited for, their children
  * of that kind, and so on. Any other child only returns its old result again. If someone else has also asked
@@ -18,7 +19,7 @@
  */
 import type { ApplyMeta } from "@effect-raft/core/StateMachine"
 import type { ClusterState } from "../machine/ClusterState.ts"
-import { clockType, isTombstone, type NewRequest, type Request } from "../machine/Message.ts"
+import { clockType, isTombstone, isWorkflowRun, type NewRequest, type Request } from "../machine/Message.ts"
 import type { Messages } from "../machine/Messages.ts"
 import {
   checkNotCached,
@@ -28,14 +29,24 @@ import {
   isActive,
   type Refusal
 } from "../workflows/Actions.ts"
+import { outcomeOf } from "../workflows/Outcome.ts"
 import { awaitedChildrenOf, compensatingName, deferredKey, isStep } from "../workflows/Runs.ts"
 import { workflowNameOf } from "../workflows/WorkflowIndex.ts"
 import * as Holds from "./Holds.ts"
+import { checkNotLapsed } from "./Lapses.ts"
 import * as Marks from "./Marks.ts"
 import { isShared } from "./SharedChildren.ts"
 
-/** Restarts a failed workflow, or changes nothing and returns why not. */
-export const restart = (state: ClusterState, run: Request, meta: ApplyMeta): Refusal | undefined => {
+/**
+ * Restarts a failed workflow, or changes nothing and returns why not. `force` overrides only
+ * `checkNotLapsed`.
+ */
+export const restart = (
+  state: ClusterState,
+  run: Request,
+  force: boolean,
+  meta: ApplyMeta
+): Refusal | undefined => {
   const { messages } = state
   const descendants = findOwnDescendants(messages, run)
   const family = [run, ...descendants]
@@ -45,6 +56,7 @@ export const restart = (state: ClusterState, run: Request, meta: ApplyMeta): Ref
     checkNoRestartMark(messages, run) ??
     checkEach(family, (member) => checkNoDeletedChild(messages, member)) ??
     checkEach(descendants, (child) => checkNotShared(messages, child)) ??
+    checkEach(family, (member) => checkNotLapsed(messages, member, force)) ??
     checkEach(descendants, checkNotActive) ??
     checkEach(family, (member) => checkNoJob(state, member)) ??
     checkNotCached(run, findReadableRequests(messages, family), meta.timestampMillis)
@@ -71,6 +83,16 @@ export const replaceRun = (
   // The old run was the child's link to its starter. If someone else has sent the new run, the starter needs
   // another link, or the child could expire before the starter asks for it, and run a third time.
   if (newRun.parent !== oldRun.parent) Holds.addInPlaceOf(messages, oldRun, meta)
+}
+
+/**
+ * If this is the run of an interrupted workflow, removes the restart marks that it has left. It will never
+ * ask for those children, so a mark could only make Charge run again for someone else, who expects the old
+ * result.
+ */
+export const dropMarksIfInterrupted = (messages: Messages, request: Request): void => {
+  const isInterrupted = isWorkflowRun(request) && outcomeOf(request).state === "interrupted"
+  if (isInterrupted) Marks.removeRestartMarksOf(messages, request)
 }
 
 const findOwnDescendants = (messages: Messages, run: Request): ReadonlyArray<Request> => {

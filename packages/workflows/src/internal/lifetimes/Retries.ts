@@ -15,6 +15,7 @@ import type { Messages } from "../machine/Messages.ts"
 import * as Actions from "../workflows/Actions.ts"
 import { outcomeOf } from "../workflows/Outcome.ts"
 import { compensatingName, deferredKey, parentsOf } from "../workflows/Runs.ts"
+import { checkNotLapsed } from "./Lapses.ts"
 import * as Restarts from "./Restarts.ts"
 
 /** Retries one failed workflow, or changes nothing and returns why not. */
@@ -45,7 +46,9 @@ export const childrenToRetry = (
 const makeOptions = (messages: Messages, force: boolean): Actions.RetryOptions => ({
   force,
   checkPossible: (run) =>
-    Restarts.checkNoRestartMark(messages, run) ?? Restarts.checkNoDeletedChild(messages, run),
+    Restarts.checkNoRestartMark(messages, run) ??
+    Restarts.checkNoDeletedChild(messages, run) ??
+    checkNotLapsed(messages, run, force),
   checkNothingUndone: (run) => checkNoOwnNote(messages, run) ?? checkNoNoteOfStarters(messages, run)
 })
 

@@ -21,6 +21,8 @@ import * as Deletions from "./Deletions.ts"
 import * as EarlierRules from "./EarlierRules.ts"
 import * as ExpiryOfVersion2 from "./ExpiryOfVersion2.ts"
 import * as Holds from "./Holds.ts"
+import * as Lapses from "./Lapses.ts"
+import * as Lifetimes from "./Lifetimes.ts"
 import * as Marks from "./Marks.ts"
 import * as Restarts from "./Restarts.ts"
 import { markIfShared } from "./SharedChildren.ts"
@@ -65,6 +67,28 @@ export const ofVersion2 = {
     ExpiryOfVersion2.deleteExpiredHolders(context)
     return saveOrAnswer(state, payload, meta, ExpiryOfVersion2.expiry(context))
   }
+}
+
+export const ofVersion3 = {
+  ...schemas,
+  apply: (state: ClusterState, payload: Payload, meta: ApplyMeta): Result => {
+    Upgrade.advance(state, meta)
+    Lapses.lapseOldHolds(state.messages, payload, meta)
+    dropMarksLeftByVersion2(state.messages, payload.request)
+    return saveOrAnswer(state, payload, meta, Lifetimes.expiry({ state, limits: payload, now: meta }))
+  }
+}
+
+/**
+ * Version 3 removes the restart marks of a workflow when it is interrupted, but one that was interrupted
+ * under version 2 still has them. They are removed here, before a request for a marked child can restart that
+ * child.
+ */
+const dropMarksLeftByVersion2 = (messages: Messages, request: NewRequest): void => {
+  const child = isWorkflowRun(request) ? targetRunOf(messages, request) : undefined
+  if (child === undefined) return
+  const owner = Marks.restartOwnerOf(messages, child)
+  if (owner !== undefined) Restarts.dropMarksIfInterrupted(messages, owner)
 }
 
 /**

@@ -10,7 +10,7 @@
  *    when this _holder_ stopped. Nothing expires until all these holds are added.
  * 2. It wakes each suspended holder. The replay asks for its children again, which now stores the links.
  * 3. It removes the blanket hold when that replay has suspended again. A failed holder is not replayed until
- *    an operator retries it, so its hold stays.
+ *    an operator retries it, so its hold stays until then, or until it lapses (see `Lapses.ts`).
  *
  * Each command does only a little of this. Visiting all workflows at once could block the nodes for longer
  * than an election timeout. And a runner reads its messages in order, so if all holders were woken at once,
