@@ -12,15 +12,13 @@ import * as Layer from "effect/Layer"
 import * as Scope from "effect/Scope"
 import { WorkflowEngine, WorkflowInstance } from "effect/workflow/WorkflowEngine"
 import { abandonCaller } from "../storage/Abandonment.ts"
+import { aroundWorkflows } from "../workflows/EngineWrappers.ts"
 
 export const layer: Layer.Layer<WorkflowEngine, never, WorkflowEngine> = Layer.effect(
   WorkflowEngine,
   WorkflowEngine.useSync((inner): WorkflowEngine["Service"] => ({
     ...inner,
-    register: (workflow, execute) =>
-      inner.register(workflow, (payload, executionId) =>
-        Effect.onError(execute(payload, executionId), keepAbandoned)
-      ) as never
+    register: aroundWorkflows(inner, (body) => Effect.onError(body, keepAbandoned))
   }))
 )
 

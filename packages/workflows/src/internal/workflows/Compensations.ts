@@ -17,6 +17,7 @@ import * as Layer from "effect/Layer"
 import * as DurableDeferred from "effect/workflow/DurableDeferred"
 import { SuspendOnFailure } from "effect/workflow/Workflow"
 import { WorkflowEngine, WorkflowInstance } from "effect/workflow/WorkflowEngine"
+import { aroundWorkflows } from "./EngineWrappers.ts"
 import { compensatingName } from "./Runs.ts"
 
 const Compensating = DurableDeferred.make(compensatingName)
@@ -44,16 +45,19 @@ export const layer: Layer.Layer<WorkflowEngine, never, WorkflowEngine> = Layer.e
       // Effect would replay it in an endless loop, and repeat their side effects.
       activityExecute: (activity, attempt) =>
         WorkflowInstance.use((instance) => {
-          const isFinalizing = instance.scope.state._tag === "Closed" && !instance.abandoned
-          if (isFinalizing) instance.interrupted = true
+          if (isClosingScope(instance)) instance.interrupted = true
           return inner.activityExecute(activity, attempt)
         }),
-      register: (workflow, execute) =>
-        inner.register(workflow, (payload, executionId) =>
-          Effect.tapCause(execute(payload, executionId), (cause) =>
-            Cause.hasInterruptsOnly(cause) ? Effect.void : note
-          )
-        ) as never
+      register: aroundWorkflows(inner, (body) =>
+        Effect.tapCause(body, (cause) => (Cause.hasInterruptsOnly(cause) ? Effect.void : note))
+      )
     }
   })
 )
+
+/**
+ * Whether Effect runs the finalizers of this instance's scope. Unlike `isEnding` in `Execution.ts`, it is
+ * also true for a step's own finalizers, and false for an abandoned workflow, which must start no activity.
+ */
+const isClosingScope = (instance: WorkflowInstance["Service"]): boolean =>
+  instance.scope.state._tag === "Closed" && !instance.abandoned

@@ -1,4 +1,4 @@
-/** Helpers for the layers that wrap Effect's workflow engine. `RaftClusterStorage.ts` lists those layers. */
+/** Helpers for the layers that wrap Effect's workflow engine. `Engine.ts` lists those layers. */
 import * as Effect from "effect/Effect"
 import type * as Activity from "effect/workflow/Activity"
 import type { WorkflowEngine, WorkflowInstance } from "effect/workflow/WorkflowEngine"

@@ -10,18 +10,19 @@
  * operator sees it as failed, with the reason. A plain retry continues it.
  *
  * The workflow's code must not be able to catch that, or it would take another branch and save the results.
- * So from then on no step, child or winner of a race is saved any more, and the function's own result is
+ * So from then on it starts no step or child, no race gets a winner, and the function's own result is
  * dropped. Only the steps that are already running may finish.
  */
-import { BoundedLog, OnDefect } from "@effect-raft/core/unstable"
 import * as Cause from "effect/Cause"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import type * as Fiber from "effect/Fiber"
 import * as Latch from "effect/Latch"
 import * as Layer from "effect/Layer"
+import * as Workflow from "effect/workflow/Workflow"
 import { WorkflowEngine, WorkflowInstance } from "effect/workflow/WorkflowEngine"
 import { aroundActivity, aroundWorkflows } from "./EngineWrappers.ts"
+import * as Problems from "./Problems.ts"
 
 /** A workflow's function, or one of its steps. Interrupting the fiber stops all of its code. */
 interface Part {
@@ -30,10 +31,12 @@ interface Part {
 }
 
 export interface Execution extends Part {
-  /** Logs a problem of this workflow, and passes it to `OnDefect`, which fails a test. */
+  /** Logs a problem of this workflow, and fails a test. */
   readonly report: (problem: string) => Effect.Effect<void>
-  /** Set by `suspendAsFailed`, and never reset. */
+  /** Set by `suspendAsFailed`. */
   hasFailed: boolean
+  /** Set when the function has ended in any way, also by suspending. Effect runs finalizers after that. */
+  hasExited: boolean
   /** How many steps the workflow's code is waiting for. */
   runningSteps: number
   /** Open while `runningSteps` is 0. */
@@ -52,11 +55,11 @@ export const CurrentStep = Context.Reference<Part | undefined>("@effect-raft/wor
 
 /**
  * Whether the workflow's outcome is decided, so that only its compensations and other finalizers still run.
- * It can then no longer be suspended. Effect marks an interrupted workflow shortly before it closes the
- * scope.
+ * It can then no longer be suspended. The finalizers of an execution that was suspended run when a later one
+ * has ended, and Effect closes its scope.
  */
-export const isEnding = ({ instance }: Execution): boolean =>
-  instance.interrupted || instance.scope.state._tag === "Closed"
+export const isEnding = ({ hasExited, instance }: Execution): boolean =>
+  hasExited && (!instance.suspended || instance.scope.state._tag === "Closed")
 
 /**
  * Suspends the execution as failed, from anywhere in its code. `reason` is what the operator will read. The
@@ -64,65 +67,63 @@ export const isEnding = ({ instance }: Execution): boolean =>
  */
 export const suspendAsFailed = Effect.fnUntraced(function* (execution: Execution, reason: string) {
   if (!execution.hasFailed) {
+    const { instance } = execution
     execution.hasFailed = true
-    execution.instance.failed = true
-    execution.instance.cause = Cause.die(new Error(reason))
+    instance.failed = true
+    instance.cause = Cause.die(new Error(reason))
     yield* execution.report(`it waits for a retry, because ${reason}`)
   }
-  return yield* stop(execution)
-})
-
-/**
- * Stops the step that the current fiber belongs to, whose caller then comes here too. Outside a step, it
- * stops the workflow's function. That waits for the running steps, because one that was cut off, such as a
- * charge in another branch of `Effect.all`, would have an unknown outcome.
- */
-const stop = Effect.fnUntraced(function* (execution: Execution) {
+  // Inside a step, only that step is suspended here. Its caller then runs `suspendIfFailed`.
   const step = yield* CurrentStep
-  if (step === undefined) yield* execution.noRunningSteps.await
-  const { fiber, instance } = step ?? execution
-  instance.suspended = true
-  fiber.interruptUnsafe(fiber.id)
-  return yield* Effect.interruptible(Effect.never)
+  return yield* step === undefined ? suspendFunction(execution) : suspendPart(step)
 })
 
-const stopIfFailed: Effect.Effect<void> = CurrentExecution.use((execution) =>
-  execution?.hasFailed === true && !isEnding(execution) ? stop(execution) : Effect.void
-)
+/**
+ * Suspends the workflow's function. It first waits for the running steps, such as a charge in another branch
+ * of `Effect.all`, because a step that is cut off has an unknown outcome.
+ */
+const suspendFunction = (execution: Execution): Effect.Effect<never> =>
+  execution.hasExited
+    ? Effect.interrupt
+    : Effect.andThen(execution.noRunningSteps.await, suspendPart(execution))
+
+/** `Workflow.suspend` alone would interrupt only the current fiber, which may be one branch of a race. */
+const suspendPart = ({ fiber, instance }: Part): Effect.Effect<never> =>
+  Effect.suspend(() => {
+    instance.suspended = true
+    fiber.interruptUnsafe(fiber.id)
+    return Workflow.suspend(instance)
+  })
+
+/** Keeps the function of a failed execution from continuing. The code of a running step may continue. */
+const suspendIfFailed: Effect.Effect<void> = Effect.withFiber((fiber) => {
+  const execution = fiber.getRef(CurrentExecution)
+  if (execution === undefined || !execution.hasFailed || isEnding(execution)) return Effect.void
+  return fiber.getRef(CurrentStep) === undefined ? suspendFunction(execution) : Effect.void
+})
+
+// --- the engine -----------------------------------------------------------------------------------------
 
 /**
- * Wraps the workflow engine, to provide `CurrentExecution` and `CurrentStep`, and to stop a failed execution.
+ * Wraps the workflow engine, to provide `CurrentExecution` and `CurrentStep`, and to stop failed executions.
  */
 export const layer: Layer.Layer<WorkflowEngine, never, WorkflowEngine> = Layer.effect(
   WorkflowEngine,
   Effect.gen(function* () {
     const inner = yield* WorkflowEngine
-    const onDefect = yield* OnDefect
-    const logError = BoundedLog.make("Error")
-
-    const makeExecution = (part: Part): Execution => {
-      const { executionId, workflow } = part.instance
-      const what = `The workflow ${workflow._tag}`
-      const report = (problem: string) =>
-        Effect.suspend(() => {
-          onDefect(what, new Error(problem))
-          return logError(what, `${what} (${executionId}): ${problem}`)
-        })
-      return { ...part, report, hasFailed: false, runningSteps: 0, noRunningSteps: Latch.makeUnsafe(true) }
-    }
-
+    const report = yield* Problems.makeReport
     return WorkflowEngine.of({
       ...inner,
-      register: aroundWorkflows(inner, (body) =>
-        Effect.flatMap(currentPart, (part) => runExecution(makeExecution(part), body))
-      ),
+      register: aroundWorkflows(inner, (body) => runFunction(body, report)),
       activityExecute: (activity, attempt) =>
-        stopIfFailed.pipe(
+        suspendIfFailed.pipe(
           Effect.andThen(countAsRunning(inner.activityExecute(aroundActivity(activity, runStep), attempt))),
-          Effect.tap(stopIfFailed)
+          Effect.tap(suspendIfFailed)
         ),
-      execute: (workflow, options) => Effect.andThen(stopIfFailed, inner.execute(workflow, options)),
-      deferredDone: (deferred, options) => Effect.andThen(stopIfFailed, inner.deferredDone(deferred, options))
+      execute: (workflow, options) => Effect.andThen(suspendIfFailed, inner.execute(workflow, options)),
+      // `DurableDeferred.raceAll` saves its winner with this.
+      deferredDone: (deferred, options) =>
+        Effect.andThen(suspendIfFailed, inner.deferredDone(deferred, options))
     })
   })
 )
@@ -131,29 +132,53 @@ const currentPart: Effect.Effect<Part, never, WorkflowInstance> = WorkflowInstan
   Effect.withFiber((fiber) => Effect.succeed({ instance, fiber }))
 )
 
-const runExecution = <A, E, R>(execution: Execution, body: Effect.Effect<A, E, R>): Effect.Effect<A, E, R> =>
+const runFunction = <A, E, R>(body: Effect.Effect<A, E, R>, report: Problems.Report) =>
+  Effect.flatMap(currentPart, (part) => {
+    const { executionId, workflow } = part.instance
+    const execution: Execution = {
+      ...part,
+      report: (problem) => report(workflow._tag, executionId, problem),
+      hasFailed: false,
+      hasExited: false,
+      runningSteps: 0,
+      noRunningSteps: Latch.makeUnsafe(true)
+    }
+    const markExited = Effect.sync(() => {
+      execution.hasExited = true
+    })
+    return dropResultIfFailed(body).pipe(
+      Effect.ensuring(markExited),
+      Effect.provideService(CurrentExecution, execution),
+      // A child that a step has started may inherit that step's context.
+      Effect.provideService(CurrentStep, undefined)
+    )
+  })
+
+/**
+ * Effect suspends a workflow only if nothing but an interruption has ended it. An error can remain in the
+ * cause, for example if the execution was suspended inside `Effect.onError`.
+ */
+const dropResultIfFailed = <A, E, R>(body: Effect.Effect<A, E, R>): Effect.Effect<A, E, R> =>
   Effect.uninterruptibleMask((restore) =>
-    Effect.flatMap(Effect.exit(restore(body)), (exit) => Effect.andThen(stopIfFailed, exit))
-  ).pipe(
-    Effect.provideService(CurrentExecution, execution),
-    // A child that a step has started may inherit that step's context.
-    Effect.provideService(CurrentStep, undefined)
+    Effect.flatMap(Effect.exit(restore(body)), (exit) => Effect.andThen(suspendIfFailed, exit))
   )
 
 const runStep = <A, E, R>(body: Effect.Effect<A, E, R>): Effect.Effect<A, E, R | WorkflowInstance> =>
   Effect.flatMap(currentPart, (step) => Effect.provideService(body, CurrentStep, step))
 
 const countAsRunning = <A, E, R>(step: Effect.Effect<A, E, R>): Effect.Effect<A, E, R> =>
-  CurrentExecution.use((execution) => {
-    if (execution === undefined) return step
-    const add = (change: number) =>
-      Effect.suspend(() => {
-        execution.runningSteps += change
-        return execution.runningSteps === 0 ? execution.noRunningSteps.open : execution.noRunningSteps.close
-      })
-    return Effect.acquireUseRelease(
-      add(1),
-      () => step,
-      () => add(-1)
-    )
+  CurrentExecution.use((execution) =>
+    execution === undefined
+      ? step
+      : Effect.acquireUseRelease(
+          addRunningSteps(execution, 1),
+          () => step,
+          () => addRunningSteps(execution, -1)
+        )
+  )
+
+const addRunningSteps = (execution: Execution, change: number): Effect.Effect<boolean> =>
+  Effect.suspend(() => {
+    execution.runningSteps += change
+    return execution.runningSteps === 0 ? execution.noRunningSteps.open : execution.noRunningSteps.close
   })
