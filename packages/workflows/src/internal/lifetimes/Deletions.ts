@@ -1,6 +1,7 @@
 /**
  * Deletes a workflow for an operator, and answers the requests that still arrive for it or from it. These are
- * the rules from version 2 of `ClusterMachine` on. `Lifetimes.ts` defines the terms.
+ * the rules from version 2 of `ClusterMachine` on. A run is the stored request that executes a workflow, and
+ * a link is a request to a child that names its parent (see `Lifetimes.ts`).
  *
  * A deletion does not free the workflow's idempotency key. An approval or the result of a job may still be on
  * its way to the old workflow, and a new workflow with that key would take it for its own. So the run is

@@ -1,6 +1,7 @@
 /**
- * Stores which workflows have asked for a child that someone else has started. `Lifetimes.ts` defines the
- * terms, and keeps a child for each parent that one of the child's requests names (a link).
+ * Stores which workflows have asked for a child that someone else has started. A link is a request to a child
+ * that names a parent, and the child is kept for as long as that parent can be replayed (see
+ * `Lifetimes.ts`).
  *
  * Suppose that Order has started Charge, and that Receipt asks for Charge after it has ended. Effect stores
  * nothing about that, because Receipt's request is a duplicate, and gets the result at once. Charge could

@@ -1,7 +1,9 @@
 /**
  * Answers the query `RequestsOfEntity`, from version 2 of `ClusterMachine` on. It lists the stored requests
  * to one entity that have a given tag. Runners use it to find a workflow's run, and the parents to wake when
- * a child ends, and these two cases follow rules of their own. `Lifetimes.ts` defines the terms.
+ * a child ends, and these two cases follow rules of their own. A run is the stored request that executes a
+ * workflow, and a hold records that a parent has asked for a child that someone else has started (see
+ * `Lifetimes.ts`).
  */
 import { isSettled, isTombstone, isWorkflowEntity, type Request, runKey } from "../machine/Message.ts"
 import type { Messages } from "../machine/Messages.ts"

@@ -1,6 +1,7 @@
 /**
  * _Restarts_ a failed workflow, which means running it again from its start (`retry --from-start`). These are
- * the rules from version 2 of `ClusterMachine` on. `Lifetimes.ts` defines the terms.
+ * the rules from version 2 of `ClusterMachine` on. A run is the stored request that executes a workflow, and
+ * a link is a request to a child that names its parent (see `Lifetimes.ts`).
  *
  * Suppose that Order has reserved goods, executed its child Charge, and failed. Its compensations have
  * released the goods and refunded the charge, so a restart must run Charge again too:
@@ -50,7 +51,7 @@ export const restart = (
   const { messages } = state
   const descendants = findOwnDescendants(messages, run)
   const family = [run, ...descendants]
-  // The refusals that last come first, so that nobody waits for the others to pass in vain.
+  // Permanent refusals come first. Otherwise an operator could wait for a job, only to be refused again.
   const refusal =
     checkRetryable(messages, run) ??
     checkNoRestartMark(messages, run) ??

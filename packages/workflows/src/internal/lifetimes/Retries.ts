@@ -1,7 +1,8 @@
 /**
  * Decides whether a failed workflow may be retried at its failed step, from version 2 of `ClusterMachine` on.
- * `workflows/Actions.ts` has the retry itself, and the checks that all versions share. `Lifetimes.ts` defines
- * the terms.
+ * `workflows/Actions.ts` has the retry itself, and the checks that all versions share. A run is the stored
+ * request that executes a workflow, and a child's starter is the parent that has asked for it first (see
+ * `Lifetimes.ts`).
  *
  * Suppose that Order has reserved goods, failed to charge, and released the goods in a compensation. A retry
  * would skip the completed reservation, and charge for goods that are gone. So before a workflow runs its

@@ -1,8 +1,8 @@
 /**
  * The command `SaveRequest`, in each version of `ClusterMachine`. It saves a request, and returns `null`. If
  * the request is a duplicate, it returns the id and the last reply of the original instead. The command also
- * deletes expired requests, and the versions differ in which workflows they keep. `Lifetimes.ts` defines the
- * terms.
+ * deletes expired requests, and the versions differ in which workflows they keep. A run is the stored request
+ * that executes a workflow (see `Lifetimes.ts`).
  */
 import type { ApplyMeta } from "@effect-raft/core/StateMachine"
 import * as Schema from "effect/Schema"

@@ -1,7 +1,8 @@
 /**
  * Finds out whether a child workflow is _shared_, which means that someone other than its starter has asked
- * for it. `Restarts.ts` never runs a shared child again, because the other caller has relied on its result.
- * `Lifetimes.ts` defines the terms.
+ * for it. `Restarts.ts` never runs a shared child again, because the other caller has relied on its result. A
+ * child's starter is the parent that has asked for it first, and a link is a request to a child that names
+ * its parent (see `Lifetimes.ts`).
  *
  * The child's links to its parents are not enough to tell. If Order has started Charge and Receipt asks for
  * it too, the link to Receipt is deleted when Receipt completes. And a caller that is not a workflow leaves

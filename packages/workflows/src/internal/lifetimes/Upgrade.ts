@@ -1,6 +1,7 @@
 /**
  * Protects the children of workflows that were stored before version 2 of `ClusterMachine`. The commands
- * `SaveRequest` and `SaveReplies` drive it. `Lifetimes.ts` defines the terms.
+ * `SaveRequest` and `SaveReplies` drive it. A child is kept for the parents to which it has a stored link,
+ * because those ask for it again when they are replayed (see `Lifetimes.ts`).
  *
  * Suppose that under version 0, Receipt has asked for Charge after Charge had ended, and now sleeps. Version
  * 0 stored no link between them, so Charge could expire, and Receipt's replay would charge again. Only a
@@ -10,7 +11,7 @@
  *    when this _holder_ stopped. Nothing expires until all these holds are added.
  * 2. It wakes each suspended holder. The replay asks for its children again, which now stores the links.
  * 3. It removes the blanket hold when that replay has suspended again. A failed holder is not replayed until
- *    an operator retries it, so its hold stays until then, or until it lapses (see `Lapses.ts`).
+ *    an operator retries it, so its hold may lapse first (see `Lapses.ts`).
  *
  * Each command does only a little of this. Visiting all workflows at once could block the nodes for longer
  * than an election timeout. And a runner reads its messages in order, so if all holders were woken at once,
