@@ -23,7 +23,7 @@ export const layer = Defects.layer.pipe(
   // This drops the result of a workflow that is suspended as failed. It must be above `Compensations`, which
   // would take that result for a failure, and so make a plain retry impossible.
   Layer.provide(Execution.layer),
-  // The order of the rest doesn't matter.
+  // The rest may be in any order. `StepEngine` can execute a step twice, which `Mistakes` must not see.
   Layer.provide(Compensations.layer),
   Layer.provide(AbandonedInterrupts.layer),
   Layer.provide(GatedEngine.layer),
