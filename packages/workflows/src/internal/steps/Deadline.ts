@@ -42,12 +42,14 @@ export const wait = Effect.fnUntraced(function* <S extends Schema.Top, E extends
   })
   // The race saves the value or the error itself. An operator's retry deletes a deferred that has failed, and
   // then deletes the race too, so the deadline also applies to the next value.
-  return yield* DurableDeferred.raceAll({
+  const race = DurableDeferred.raceAll({
     name: deadline.name,
     success: Schema.Option(deferred.successSchema),
     error: deferred.errorSchema,
     effects: [Effect.andThen(awaitValue, valueIfInTime), Effect.andThen(awaitTimer, valueIfInTime)]
   })
+  // A race that fails has the failures of both branches, which would show the deferred's error twice.
+  return yield* Effect.catch(race, (firstError) => Effect.fail(firstError))
 })
 
 /**
