@@ -343,12 +343,12 @@ const services: ReadonlyArray<Section> = [
   {
     title: "Steps of workflows",
     intro: "The options of `Step.make`",
-    sources: [["workflows/src/Step.ts", "Options"]]
+    sources: [["workflows/src/internal/steps/StepOptions.ts", "Options"]]
   },
   {
     title: "Waits of workflows",
     intro: "The options of `Step.wait`",
-    sources: [["workflows/src/Step.ts", "WaitOptions"]]
+    sources: [["workflows/src/internal/steps/StepOptions.ts", "WaitOptions"]]
   },
   {
     title: "Listing workflows",

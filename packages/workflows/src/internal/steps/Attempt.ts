@@ -1,5 +1,5 @@
 /**
- * Makes one attempt of a step, and says how it has ended. `Attempts.ts` decides what follows a failure.
+ * Makes one attempt of a step, and says how it has ended. `AttemptLoop.ts` decides what follows a failure.
  *
  * Only a value or a declared error is a _result_, which the workflow gets. After anything else, nobody knows
  * whether the attempt has done its work.

@@ -1,8 +1,51 @@
-/** Validates the options of `Step.make` and `Step.wait`, and fills in their defaults. */
+/** The options of `Step.make` and `Step.wait`, with their defaults and limits. */
 import { JobPolicy, OptionSchema } from "@effect-raft/core/unstable"
+import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
-import type { Options, WaitOptions } from "../../Step.ts"
+
+/**
+ * The options of `Step.make`.
+ *
+ * @since 0.1.0
+ * @category options
+ */
+export interface Options<Success extends Schema.Top, Error extends Schema.Top, UndoServices> {
+  /** The Schema of the step's value. Default: none, so the value is dropped. */
+  readonly success?: Success | undefined
+  /**
+   * The Schema of the errors that are a result, such as a declined card. They are saved, and the workflow
+   * gets them. Default: none, so every error is retried.
+   */
+  readonly error?: Error | undefined
+  /**
+   * Undoes the step when the workflow fails, is interrupted, or ends without the step's result. **It must
+   * also be right if the step has done nothing, or only a part of its work.** It runs as the step "undo
+   * NAME", with this step's `backoff` and `timeout`. Don't use it inside another step or
+   * `DurableDeferred.raceAll`, where a replay would lose it.
+   *
+   * An undo is attempted until it succeeds, even after a `PermanentFailure`, and the workflow can't end
+   * before that. From `maxAttempts` on, its failures are logged as errors.
+   */
+  readonly undo?: Effect.Effect<unknown, unknown, UndoServices> | undefined
+  /**
+   * Whether an interrupt cuts off a running attempt. Use it for work that may be left half done. Default:
+   * false.
+   */
+  readonly abortable?: boolean | undefined
+  /**
+   * The number of the last attempt, at least 2. The count begins again on another runner. Default: 20, which
+   * take about 7 hours with the default backoff.
+   */
+  readonly maxAttempts?: number | undefined
+  /**
+   * The delay after the first failed attempt. It doubles with each further failure, up to an hour or to this
+   * value if that is greater, minus random jitter of up to a quarter. Default: 1 second.
+   */
+  readonly backoff?: Duration.Input | undefined
+  /** An attempt that takes longer is interrupted and counts as failed. Default: 5 minutes. */
+  readonly timeout?: Duration.Input | undefined
+}
 
 /** How often and for how long a step is attempted. */
 export interface Policy {
@@ -31,6 +74,25 @@ const stepSchema = OptionSchema.struct<Options<Schema.Top, Schema.Top, unknown>>
 /** Throws `InvalidOptions` if any option of the step is invalid. */
 export const toPolicy = (name: string, options: unknown): Policy =>
   OptionSchema.decodeOrThrow(stepSchema, options, `Step.make("${name}")`)
+
+/**
+ * The options of `Step.wait`.
+ *
+ * @since 0.1.0
+ * @category options
+ */
+export interface WaitOptions {
+  /**
+   * The finite time from the start of the wait to its deadline. With zero or less, only a value that is
+   * already there counts. A wait that has begun keeps its timeout, even if a release changes this option.
+   */
+  readonly timeout: Duration.Input
+  /**
+   * The name under which the wait is saved. To wait for the same deferred again, as after a reminder, give
+   * each wait its own. Default: the deferred's name.
+   */
+  readonly name?: string | undefined
+}
 
 /** It may be zero or negative, because the time that is left until a date often is. */
 const WaitMillis = OptionSchema.millis(

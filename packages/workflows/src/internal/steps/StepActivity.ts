@@ -1,6 +1,6 @@
 /**
  * Runs a step in its workflow, for `Step.make`. A _step_ is one activity whose code is a loop of attempts
- * (`Attempts.ts`). This file chooses the step's kind (`Kinds.ts`), and arranges its undo.
+ * (`AttemptLoop.ts`). This file chooses the step's kind (`Kinds.ts`), and arranges its undo.
  */
 import { ErrorText } from "@effect-raft/core/unstable"
 import * as Context from "effect/Context"
@@ -11,7 +11,7 @@ import * as Activity from "effect/workflow/Activity"
 import * as Workflow from "effect/workflow/Workflow"
 import { WorkflowInstance } from "effect/workflow/WorkflowEngine"
 import { type Execution, isEnding, suspendAsFailed } from "../workflows/Execution.ts"
-import * as Attempts from "./Attempts.ts"
+import * as AttemptLoop from "./AttemptLoop.ts"
 import type { Kind } from "./Kinds.ts"
 import { StepKind } from "./StepEngine.ts"
 import type { Policy } from "./StepOptions.ts"
@@ -104,7 +104,7 @@ const toActivity = <R>(work: Work<R>, kind: Kind, surroundings: Surroundings) =>
     name,
     success,
     error,
-    execute: Attempts.run({ name, kind, policy, execute, isDeclared: Schema.is(error) }, surroundings),
+    execute: AttemptLoop.run({ name, kind, policy, execute, isDeclared: Schema.is(error) }, surroundings),
     annotations: Context.make(StepKind, kind)
   })
 }
