@@ -32,7 +32,7 @@ export const Order = Workflow.make("Order", { ...byId, error: Schema.String })
 export const nap = (name: string) => DurableClock.sleep({ name, duration: "1 second", inMemoryThreshold: 0 })
 
 /** Long enough for a few naps, and for all that they wake. */
-const settleMillis = 8000
+const settleMillis = 4000
 
 /** Runs the effect as the server, and lets the workflows do what follows from it. */
 export const drive = Effect.fnUntraced(function* <A, E, R>(effect: Effect.Effect<A, E, R>) {
@@ -48,7 +48,9 @@ export const show = (id: string) => Caller.asServer(RaftWorkflows.RaftWorkflows.
 
 export const retry = (id: string) => drive(RaftWorkflows.RaftWorkflows.use(({ retry }) => retry(id)))
 
-export const provideNode = Effect.provide([StateMachine.layerMemory([ClusterMachine]), RaftTest.layerClock])
+export const provideNode = Effect.provide(
+  Layer.provideMerge(StateMachine.layerMemory([ClusterMachine]), RaftTest.layerClock)
+)
 
 export const make = () => {
   /** What the workflows have done to the outside, in order. */
