@@ -137,14 +137,40 @@ stepTest(
 )
 
 stepTest(
-  "a runner that stops during a step runs no code that catches the step's failures",
+  "a deleted workflow stops at its next step, even if it catches the step's failures",
   function* (world) {
-    yield* world.start(Effect.catchCause(Step.make("pay", slowCharge(world)), () => world.note("caught")))
+    const pay = Effect.catchCause(Step.make("pay", world.note("charge")), () => world.note("caught"))
+    yield* world.start(Effect.delay(pay, "2 seconds"))
     yield* pass("1 second")
-    yield* world.stopRunner
+    yield* world.operate((workflows, id) => workflows.delete(id, { force: true }))
+    yield* pass("2 seconds")
     assert.deepEqual(world.events, [])
   }
 )
+
+stepTest("a failed branch waits for a step without undo, even beyond its last attempt", function* (world) {
+  const provider = makeFlakyProvider(world, "charge")
+  const pay = Step.make("pay", provider.call, { maxAttempts: 2 })
+  yield* world.start(
+    Effect.all([pay, Effect.delay(Effect.fail("no stock"), "100 millis")], { concurrency: 2 })
+  )
+  yield* pass("2 seconds")
+  assert.strictEqual(yield* world.state, "running")
+
+  yield* provider.recover
+  yield* pass("2 seconds")
+  assert.include(yield* world.show, { state: "failed", error: "no stock" })
+  assert.deepEqual(world.events, ["charge", "charge", "charge"])
+})
+
+stepTest("an interrupt cuts off an abortable step that has no undo", function* (world) {
+  yield* world.start(inOrder(world, Step.make("pay", slowCharge(world), { abortable: true })))
+  yield* pass("1 second")
+  yield* world.interrupt
+  yield* pass("6 seconds")
+  assert.strictEqual(yield* world.state, "interrupted")
+  assert.deepEqual(world.events, [])
+})
 
 stepTest(
   "a parent that is interrupted during its child's step waits for the child, and refunds",

@@ -58,17 +58,20 @@ for (const isCaught of [false, true]) {
   })
 }
 
-for (const { error, problem } of [
-  { problem: "has used up its attempts", error: "no reply" },
-  { problem: "fails permanently", error: new PermanentFailure({ message: "bad key" }) }
+for (const { error, problem, state } of [
+  { problem: "has used up its attempts", error: "no reply", state: "failed" },
+  { problem: "fails permanently", error: new PermanentFailure({ message: "bad key" }), state: "interrupted" }
 ]) {
   stepTest(`an undo that ${problem} logs errors, and goes on until it succeeds`, function* (world) {
     const provider = makeFlakyProvider(world, "refund")
     const undo = Effect.mapError(provider.call, () => error)
     const pay = Step.make("pay", Effect.void, { maxAttempts: 2, undo })
-    yield* world.start(Effect.all([undoable(world, "reserve"), pay, sleep("1 hour")]))
-    yield* pass("1 second")
-    yield* world.interrupt
+    yield* world.start(
+      Effect.all([undoable(world, "reserve"), pay, sleep("1 second"), Effect.fail("no stock")])
+    )
+    // Either way, the undo begins after about a second.
+    yield* pass("900 millis")
+    if (state === "interrupted") yield* world.interrupt
     yield* pass("2 seconds")
     assert.strictEqual(yield* world.state, "running")
     assert.match(
@@ -78,7 +81,7 @@ for (const { error, problem } of [
 
     yield* provider.recover
     yield* pass("2 seconds")
-    assert.strictEqual(yield* world.state, "interrupted")
+    assert.strictEqual(yield* world.state, state)
     assert.deepEqual(world.events, ["reserve", "refund", "refund", "refund", "undo reserve"])
   })
 }
