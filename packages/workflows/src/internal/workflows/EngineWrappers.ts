@@ -20,4 +20,4 @@ export const aroundWorkflows =
  * Returns an object that inherits everything from the activity, and overrides only what the engine executes.
  */
 export const aroundActivity = <A extends Activity.Any>(activity: A, wrap: Wrap): A =>
-  Object.create(activity, { executeEncoded: { value: wrap(activity.executeEncoded) } })
+  Object.create(activity, { executeEncoded: { value: wrap(activity.executeEncoded) } }) as A

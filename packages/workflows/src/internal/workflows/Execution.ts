@@ -155,8 +155,8 @@ const runFunction = <A, E, R>(body: Effect.Effect<A, E, R>, report: Problems.Rep
   })
 
 /**
- * Effect suspends a workflow only if nothing but an interruption has ended it. An error can remain in the
- * cause, for example if the execution was suspended inside `Effect.onError`.
+ * The function of a failed execution can still end by itself, for example if a timeout fires while
+ * `suspendFunction` waits. Effect would save that result, and an error would also run the compensations.
  */
 const dropResultIfFailed = <A, E, R>(body: Effect.Effect<A, E, R>): Effect.Effect<A, E, R> =>
   Effect.uninterruptibleMask((restore) =>

@@ -118,7 +118,7 @@ describe("a release that can't decode a saved result", () => {
           makeRelease(app, saving(NewPlan)),
           Effect.andThen(approve, show(id))
         )
-        const reason = expect.stringContaining(`can't decode ${what}`)
+        const reason: unknown = expect.stringContaining(`can't decode ${what}`)
         expect(stopped).toMatchObject({ state: "failed", error: reason })
         expect(app.defects).toEqual([reason])
         expect(app.log.linesAt("Error")).toEqual([expect.stringContaining("model")])
@@ -199,7 +199,7 @@ it.effect("a child whose payload can't be decoded waits for a retry, and its par
         const childId = yield* Planner.executionId({ plan })
         yield* drive(Step.signal(Planner, { plan }, Go, undefined))
         yield* approve
-        const reason = expect.stringContaining("can't decode the payload")
+        const reason: unknown = expect.stringContaining("can't decode the payload")
         expect(yield* show(childId)).toMatchObject({ state: "failed", error: reason })
         expect(yield* show(id)).toMatchObject({ state: "suspended" })
         expect(app.defects).toEqual([reason])

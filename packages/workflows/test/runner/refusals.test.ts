@@ -47,7 +47,7 @@ const expectRefusal = Effect.fnUntraced(function* (
   done: { readonly before: ReadonlyArray<string>; readonly after: ReadonlyArray<string> }
 ) {
   const stopped = yield* app.during(makeRelease(app, around(call)), Effect.flatMap(startOrder, show))
-  const reason = expect.stringContaining("needs Caller.asServer")
+  const reason: unknown = expect.stringContaining("needs Caller.asServer")
   expect(stopped).toMatchObject({ state: "failed", error: reason })
   expect(app.defects).toContainEqual(reason)
   expect(app.done).toEqual(done.before)
@@ -112,6 +112,13 @@ describe("a workflow that names a user waits for a corrected release", () => {
     const around = (call: Code) =>
       Effect.all([Effect.andThen(charge, Effect.delay(app.step("ship"), 500)), call], { concurrency: 2 })
     return expectRefusal(app, callTill, around, { before: ["reserve", "charge"], after: ["refund", "ship"] })
+  })
+
+  it.effect("and a timeout that fires during that step does not complete the workflow", () => {
+    const endless = Activity.make({ name: "endless", execute: Effect.never })
+    const around = (call: Code) =>
+      Effect.timeoutOption(Effect.all([Effect.delay(call, 100), endless], { concurrency: 2 }), 500)
+    return expectRefusal(Releases.make(), callTill, around, { before: ["reserve"], after: ["refund"] })
   })
 
   it.effect("and a refusal inside Effect.onError loses no refund", () =>
