@@ -129,6 +129,21 @@ describe("a release that can't decode a saved result", () => {
       }).pipe(provideNode)
   )
 
+  it.effect("the retry does not repeat a step whose error the workflow has handled", () =>
+    Effect.gen(function* () {
+      const app = Releases.make()
+      const decline = Effect.andThen(app.note("charge"), Effect.fail(plan))
+      const release = (Plan: Plan) =>
+        makeRelease(app, {
+          save: Effect.ignore(Activity.make({ name: "charge", error: Plan, execute: decline }))
+        })
+      const id = yield* app.during(release(OldPlan), startOrder)
+      yield* app.during(release(NewPlan), approve)
+      yield* app.during(release(OldPlan), retry(id))
+      expect(app.done).toEqual(["reserve", "charge", "pay"])
+    }).pipe(provideNode)
+  )
+
   it.effect("an interrupt waits for the rollback, and then runs all compensations", () =>
     Effect.gen(function* () {
       const app = Releases.make()

@@ -118,6 +118,11 @@ const RequestsOfEntity = {
 
 // --- what operators send, where `id` is a workflow's execution id ---------------------------------------
 
+/** How the versions differ in a retry (see `RetryOptions` in `workflows/Actions.ts`). */
+interface RetryRules {
+  readonly keepsErrors: boolean
+}
+
 const retryFields = {
   id: Schema.String,
   fromStart: Schema.Boolean,
@@ -125,7 +130,7 @@ const retryFields = {
 }
 
 /** Runs a failed workflow again, from its failed step or from its start. */
-const RetryWorkflow = {
+const makeRetryWorkflow = ({ keepsErrors }: RetryRules) => ({
   payload: retryFields,
   error: CommandError,
   apply: (
@@ -134,9 +139,11 @@ const RetryWorkflow = {
     meta: ApplyMeta
   ) =>
     applyAction(state, "retry", id, (run) =>
-      fromStart ? Restarts.restart(state, run, force, meta) : Retries.retry(state, run, force, meta)
+      fromStart
+        ? Restarts.restart(state, run, force, meta)
+        : Retries.retry(state, run, { force, keepsErrors }, meta)
     )
-}
+})
 
 const childrenToRetryFields = {
   id: Schema.String,
@@ -148,14 +155,14 @@ const childrenToRetryFields = {
  * The execution ids of the failed descendants to retry before a workflow, or a string that says why the retry
  * would be refused. For an unknown id the list is empty, and `RetryWorkflow` reports the error.
  */
-const ChildrenToRetry = {
+const makeChildrenToRetry = ({ keepsErrors }: RetryRules) => ({
   payload: childrenToRetryFields,
   success: Schema.Union([Schema.Array(Schema.String), Schema.String]),
   read: (state: ClusterState, { force = false, id, nowMillis }: Payload<typeof childrenToRetryFields>) => {
     const run = runWithId(state.messages, id)
-    return run === undefined ? [] : Retries.childrenToRetry(state, run, force, nowMillis)
+    return run === undefined ? [] : Retries.childrenToRetry(state, run, { force, keepsErrors }, nowMillis)
   }
-}
+})
 
 const deleteFields = { id: Schema.String, force: Schema.Boolean }
 
@@ -170,8 +177,18 @@ const DeleteWorkflow = {
 // --- the versions ---------------------------------------------------------------------------------------
 
 export const ofVersion2 = {
-  commands: { SaveReplies, DeleteEntity, DeleteFinished, OfferElement, RetryWorkflow, DeleteWorkflow },
-  queries: { ChildrenToRetry, RequestsOfEntity }
+  commands: {
+    SaveReplies,
+    DeleteEntity,
+    DeleteFinished,
+    OfferElement,
+    RetryWorkflow: makeRetryWorkflow({ keepsErrors: false }),
+    DeleteWorkflow
+  },
+  queries: { ChildrenToRetry: makeChildrenToRetry({ keepsErrors: false }), RequestsOfEntity }
 }
 
-export const ofVersion3 = { commands: { SaveReplies: SaveRepliesOfVersion3 } }
+export const ofVersion3 = {
+  commands: { SaveReplies: SaveRepliesOfVersion3, RetryWorkflow: makeRetryWorkflow({ keepsErrors: true }) },
+  queries: { ChildrenToRetry: makeChildrenToRetry({ keepsErrors: true }) }
+}

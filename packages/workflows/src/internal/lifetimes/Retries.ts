@@ -19,15 +19,17 @@ import { compensatingName, deferredKey, parentsOf } from "../workflows/Runs.ts"
 import { checkNotLapsed } from "./Lapses.ts"
 import * as Restarts from "./Restarts.ts"
 
+type Choices = Required<Pick<Actions.RetryOptions, "force" | "keepsErrors">>
+
 /** Retries one failed workflow, or changes nothing and returns why not. */
 export const retry = (
   state: ClusterState,
   run: Request,
-  force: boolean,
+  choices: Choices,
   meta: ApplyMeta
 ): Actions.Refusal | undefined => {
   const { messages } = state
-  const refusal = Actions.retry(state, run, meta, makeOptions(messages, force))
+  const refusal = Actions.retry(state, run, meta, makeOptions(messages, choices))
   if (refusal !== undefined) return refusal
   // The note is about the execution that has failed. If the new one runs compensations too, it saves its own.
   const note = compensationNoteOf(messages, run)
@@ -39,13 +41,14 @@ export const retry = (
 export const childrenToRetry = (
   state: ClusterState,
   run: Request,
-  force: boolean,
+  choices: Choices,
   nowMillis: number
 ): ReadonlyArray<string> | Actions.Refusal =>
-  Actions.childrenToRetry(state, run, nowMillis, makeOptions(state.messages, force))
+  Actions.childrenToRetry(state, run, nowMillis, makeOptions(state.messages, choices))
 
-const makeOptions = (messages: Messages, force: boolean): Actions.RetryOptions => ({
+const makeOptions = (messages: Messages, { force, keepsErrors }: Choices): Actions.RetryOptions => ({
   force,
+  keepsErrors,
   checkPossible: (run) =>
     Restarts.checkNoRestartMark(messages, run) ??
     Restarts.checkNoDeletedChild(messages, run) ??

@@ -22,6 +22,7 @@ import * as Layer from "effect/Layer"
 import * as Workflow from "effect/workflow/Workflow"
 import { WorkflowEngine, WorkflowInstance } from "effect/workflow/WorkflowEngine"
 import { aroundActivity, aroundWorkflows } from "./EngineWrappers.ts"
+import { blockedErrorName } from "./Outcome.ts"
 import * as Problems from "./Problems.ts"
 
 /** A workflow's function, or one of its steps. Interrupting the fiber stops all of its code. */
@@ -61,6 +62,11 @@ export const CurrentStep = Context.Reference<Part | undefined>("@effect-raft/wor
 export const isEnding = ({ hasExited, instance }: Execution): boolean =>
   hasExited && (!instance.suspended || instance.scope.state._tag === "Closed")
 
+/** The error of a workflow that is suspended as failed. A retry recognizes it by its name. */
+export class WorkflowBlocked extends Error {
+  override readonly name = blockedErrorName
+}
+
 /**
  * Suspends the execution as failed, from anywhere in its code. `reason` is what the operator will read. The
  * execution must not be ending.
@@ -70,7 +76,7 @@ export const suspendAsFailed = Effect.fnUntraced(function* (execution: Execution
     const { instance } = execution
     execution.hasFailed = true
     instance.failed = true
-    instance.cause = Cause.die(new Error(reason))
+    instance.cause = Cause.die(new WorkflowBlocked(reason))
     yield* execution.report(`it waits for a retry, because ${reason}`)
   }
   // Inside a step, only that step is suspended here. Its caller then runs `suspendIfFailed`.

@@ -67,6 +67,13 @@ const outcomeOfExit = (exit: string): Outcome => {
 export const hasDefect = ({ json, state }: Outcome): boolean =>
   state === "failed" && json.includes('{"_tag":"Die"')
 
+/** The name of the error with which a runner suspends a workflow as failed (see `Execution.ts`). */
+export const blockedErrorName = "WorkflowBlocked"
+
+/** Whether the runner has suspended the workflow as failed. If so, no error of a step has ended it. */
+export const isBlocked = ({ json }: Outcome): boolean =>
+  json.startsWith(`[{"_tag":"Die","defect":{"name":"${blockedErrorName}"`)
+
 /** The text between a prefix and a suffix. It does not check that they are there. */
 const unwrap = (json: string, prefix: string, suffix = "}"): string =>
   json.slice(prefix.length, -suffix.length)

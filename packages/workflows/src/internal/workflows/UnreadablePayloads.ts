@@ -18,6 +18,7 @@ import * as Layer from "effect/Layer"
 import type * as Rpc from "effect/rpc/Rpc"
 import { Suspended } from "effect/workflow/Workflow"
 import { isWorkflowRun } from "../machine/Message.ts"
+import { WorkflowBlocked } from "./Execution.ts"
 import * as Problems from "./Problems.ts"
 import { describeUnreadable } from "./UnreadableResults.ts"
 import { workflowNameOf } from "./WorkflowIndex.ts"
@@ -37,7 +38,7 @@ const make = Effect.gen(function* () {
     const { address, requestId } = run.envelope
     const reason = describeUnreadable("the payload", malformed)
     yield* report(workflowNameOf(address), address.entityId, `it waits for a retry, because ${reason}`)
-    const suspended = new Suspended({ cause: Cause.die(new Error(reason)), failed: true })
+    const suspended = new Suspended({ cause: Cause.die(new WorkflowBlocked(reason)), failed: true })
     // Every run may reply with `Suspended`, but the storage's types don't say that `R` is a run.
     const exit = Exit.succeed(suspended as Rpc.SuccessExit<R>)
     const reply = new Reply.WithExit<R>({ id: response.reply.id, requestId, exit })
