@@ -173,7 +173,7 @@ const entries = {
   },
   lifetimes: {
     load: async () => (await import("../../packages/workflows/test/support/lifetimes/LifetimeRuns.ts")).run,
-    rareSeeds: [17, 18]
+    rareSeeds: [102, 107]
   }
 } satisfies Record<string, Simulation>
 

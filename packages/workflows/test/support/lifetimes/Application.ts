@@ -4,7 +4,6 @@
  */
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import { OnDefect } from "@effect-raft/core/unstable"
-import type { Rng } from "@effect-raft/testing/internal/Rng"
 import * as Cause from "effect/Cause"
 import * as Clock from "effect/Clock"
 import * as ShardingConfig from "effect/cluster/ShardingConfig"
@@ -28,24 +27,11 @@ import * as DeadRunners from "../../../src/internal/runner/DeadRunners.ts"
 import * as MemoryRunners from "../../../src/internal/runner/MemoryRunners.ts"
 import * as RaftClusterStorage from "../../../src/RaftClusterStorage.ts"
 import * as RaftPersistedQueue from "../../../src/RaftPersistedQueue.ts"
-import { type Entry, type Event, makeResult, Start, type StepOfRun } from "./History.ts"
-import { keepFinishedMillis, type Scenario, type Step, type Work } from "./Scenario.ts"
-
-/** What the nodes share with the test. It outlives their crashes. */
-export interface World {
-  readonly scenario: Scenario
-  readonly rng: Rng
-  readonly history: Array<Entry>
-  /** The approvals that workflows have asked for, and have not got yet. */
-  readonly openApprovals: Map<string, StepOfRun & { readonly token: DurableDeferred.Token }>
-  /** Returns another number each time. */
-  readonly nextSerial: () => number
-}
-
-export const record = (world: World, event: Event): Effect.Effect<void> =>
-  Effect.map(Clock.currentTimeMillis, (millis) => {
-    world.history.push({ ...event, millis: Math.floor(millis) })
-  })
+import * as Steps from "../../../src/Step.ts"
+import { makeResult, makeTimeoutResult, Start, type StepOfRun, toId } from "./History.ts"
+import { noReplyMessage, runCharge } from "./Provider.ts"
+import { keepFinishedMillis, nameStep, type Scenario, type Step, type Work } from "./Scenario.ts"
+import type { World } from "./World.ts"
 
 /** A result is made by `makeResult`, whether it is a success or an error. */
 const results = { success: Schema.String, error: Schema.String }
@@ -73,6 +59,10 @@ export const makeStart = (world: World, key: string, parent: string | null, isAw
     return { key, run: `${key}${world.nextSerial()}`, parent, isAwaited, sentMillis }
   })
 
+/** Only the key of a payload goes into its execution id. */
+export const executionIdOf = (key: string): Effect.Effect<string> =>
+  Flow.executionId({ key, run: "", parent: null, isAwaited: false, sentMillis: 0 })
+
 /** The callers on one node that wait for the result of a workflow. They end with their node. */
 export class WaitingCallers extends Context.Service<WaitingCallers, FiberSet.FiberSet>()(
   "test/WaitingCallers"
@@ -91,12 +81,15 @@ export const layer = (world: World) =>
   )
 
 /**
- * A workflow may die of its own bug, or because its child was interrupted or deleted. Others fail the test.
+ * A workflow may stop because of its own bug, because a step has used up its attempts, or because its child
+ * was interrupted or deleted. Other defects fail the test.
  */
+const expectedDefects = ["a bug in an activity", noReplyMessage, '" was interrupted', "WorkflowDeleted"]
+
 const layerExpectedDefects = Layer.effect(
   OnDefect,
   OnDefect.useSync((report): OnDefect => (what, defect) => {
-    if (!/a bug in an activity|" was interrupted|WorkflowDeleted/.test(String(defect))) report(what, defect)
+    if (!expectedDefects.some((text) => String(defect).includes(text))) report(what, defect)
   })
 )
 
@@ -132,8 +125,16 @@ const layerRunner = ({ terminationMillis }: Scenario) =>
   )
 
 const runProgram = Effect.fnUntraced(function* (world: World, { key, run }: Start) {
-  const stepResults = yield* Effect.forEach(world.scenario.programs.get(key)!, (step, index) =>
-    runStep(world, { run, step: `${step._tag}${index}` }, step)
+  const { nodeId } = yield* RaftNode
+  if (nodeId === world.laggingNodeId) world.count("execution on a lagging follower")
+  world.failedRuns.delete(run)
+  const runSteps = Effect.forEach(world.scenario.programs.get(key)!, (step, index) =>
+    runStep(world, { run, step: nameStep(step, index) }, step)
+  )
+  const stepResults = yield* Effect.tapCause(runSteps, (cause) =>
+    Effect.sync(() => {
+      if (!Cause.hasInterruptsOnly(cause)) world.failedRuns.add(run)
+    })
   )
   return stepResults[0]!
 })
@@ -143,15 +144,19 @@ const runStep = Effect.fnUntraced(function* (world: World, at: StepOfRun, step: 
     case "Activity": {
       const activity = runActivity(world, at, step)
       if (step.compensation === "none") return yield* activity
-      const note = record(world, { _tag: "Compensated", run: at.run })
+      const note = world.record({ _tag: "Compensated", run: at.run })
       const undo = runActivity(world, { ...at, step: `${at.step}Undo` }, { millis: 200, failure: "none" })
       const compensate = step.compensation === "plain" ? note : Effect.andThen(note, undo)
       return yield* Workflow.withCompensation(activity, () => Effect.asVoid(Effect.orDie(compensate)))
     }
+    case "Charge":
+      return yield* runCharge(world, at, step)
+    case "Deadline":
+      return yield* runWait(world, at, step.timeoutMillis)
     case "Job": {
       const { failure, isAbandonable, millis } = step
       const sentMillis = yield* Clock.currentTimeMillis
-      const job = recordResult(world, at, DurableQueue.process(Jobs, { ...at, sentMillis, millis, failure }))
+      const job = world.recordResult(at, DurableQueue.process(Jobs, { ...at, sentMillis, millis, failure }))
       if (!isAbandonable) return yield* job
       const beside = runActivity(
         world,
@@ -162,9 +167,9 @@ const runStep = Effect.fnUntraced(function* (world: World, at: StepOfRun, step: 
     }
     case "Approval": {
       const approval = makeApproval(at.step)
-      const id = `${at.run}/${at.step}`
+      const id = toId(at)
       world.openApprovals.set(id, { ...at, token: yield* DurableDeferred.token(approval) })
-      const exit = yield* Effect.exit(recordResult(world, at, DurableDeferred.await(approval)))
+      const exit = yield* Effect.exit(world.recordResult(at, DurableDeferred.await(approval)))
       if (!Exit.hasInterrupts(exit)) world.openApprovals.delete(id)
       return yield* exit
     }
@@ -185,21 +190,33 @@ const runActivity = Effect.fnUntraced(function* (world: World, at: StepOfRun, wo
     ...results,
     execute: execute(world, { ...work, ...at, sentMillis }, false)
   })
-  return yield* recordResult(world, at, activity)
+  return yield* world.recordResult(at, activity)
+})
+
+const runWait = Effect.fnUntraced(function* (world: World, at: StepOfRun, timeoutMillis: number) {
+  const instance = yield* WorkflowInstance
+  yield* world.record({ _tag: "WaitBegan", ...at, timeoutMillis })
+  const wait = Steps.wait(makeApproval(at.step), { timeout: timeoutMillis }).pipe(
+    Effect.map(Option.getOrElse(() => makeTimeoutResult(at))),
+    Effect.onInterrupt(() =>
+      instance.suspended && !instance.abandoned ? world.record({ _tag: "WaitSuspended", ...at }) : Effect.void
+    )
+  )
+  return yield* world.recordResult(at, wait)
 })
 
 const runChild = Effect.fnUntraced(function* (world: World, at: StepOfRun, key: string, isAwaited: boolean) {
   const instance = yield* WorkflowInstance
   const start = yield* makeStart(world, key, at.run, isAwaited)
-  const id = yield* Flow.executionId(start)
+  const id = yield* executionIdOf(key)
   const ask = isAwaited
-    ? recordResult(world, at, Flow.execute(start))
+    ? world.recordResult(at, Flow.execute(start))
     : Flow.execute(start, { discard: true, detached: true })
   // If the workflow is cut off, its request may not have been saved. If it suspends, the request was saved.
   const hasAsked = (exit: Exit.Exit<unknown, unknown>) =>
     Exit.hasInterrupts(exit) ? instance.suspended && !instance.abandoned : !isDeletionOf(id, exit)
   return yield* Effect.onExit(ask, (exit) =>
-    hasAsked(exit) ? record(world, { _tag: "Asked", ...at, key, isAwaited }) : Effect.void
+    hasAsked(exit) ? world.record({ _tag: "Asked", ...at, key, isAwaited }) : Effect.void
   )
 })
 
@@ -215,16 +232,10 @@ const execute = Effect.fnUntraced(function* (
   { failure, millis, run, sentMillis, step }: Work & StepOfRun & { readonly sentMillis: number },
   isJob: boolean
 ) {
-  yield* record(world, { _tag: "Began", run, step, isJob, sentMillis })
+  yield* world.record({ _tag: "Began", run, step, isJob, sentMillis })
   yield* Effect.sleep(millis)
-  yield* record(world, { _tag: "Ended", run, step, isJob })
+  yield* world.record({ _tag: "Ended", run, step, isJob })
   const result = makeResult({ run, step }, world.nextSerial())
   if (failure === "none" || world.rng.happens(0.4)) return result
   return yield* failure === "error" ? Effect.fail(result) : Effect.die(new Error("a bug in an activity"))
 })
-
-const recordResult = <R>(world: World, at: StepOfRun, step: Effect.Effect<string, string, R>) =>
-  step.pipe(
-    Effect.tap((result) => record(world, { _tag: "Got", ...at, result, isSuccess: true })),
-    Effect.tapError((result) => record(world, { _tag: "Got", ...at, result, isSuccess: false }))
-  )

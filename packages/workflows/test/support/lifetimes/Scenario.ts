@@ -7,13 +7,13 @@
  * alphabet, so no workflows wait for each other. Detached children may form cycles.
  */
 import type { Rng } from "@effect-raft/testing/internal/Rng"
-import type { State } from "../../../src/RaftWorkflows.ts"
-import type { Listing, Operation } from "./History.ts"
+import { ClusterMachine } from "../../../src/ClusterMachine.ts"
+import type { Listing, Operation, State } from "./History.ts"
 
 /** Longer than the 30 seconds for which a retry may be refused, because a runner caches deferreds. */
 export const keepFinishedMillis = 60_000
 
-const keys: ReadonlyArray<string> = ["a", "b", "c", "d", "e", "f", "g"]
+export const keys: ReadonlyArray<string> = ["a", "b", "c", "d", "e", "f", "g"]
 
 /** The keys that users start most often. No program awaits them. */
 const rootKeys = keys.slice(0, 2)
@@ -24,7 +24,21 @@ export interface Work {
   readonly failure: "none" | "error" | "defect"
 }
 
+/** A call to the provider, with `Step.make` (see `Provider.ts`). */
+export interface Charge {
+  /** How the workflow makes sure that it leaves no charge behind. */
+  readonly safety: "compensation" | "undo" | "abortable with undo" | "abortable"
+  /** How long an attempt takes. */
+  readonly millis: number
+  /** The probability that the request or the reply of an attempt is lost. */
+  readonly failureChance: number
+  readonly maxAttempts: number
+}
+
 export type Step =
+  | ({ readonly _tag: "Charge" } & Charge)
+  /** Waits for a value with `Step.wait`. */
+  | { readonly _tag: "Deadline"; readonly timeoutMillis: number }
   | ({ readonly _tag: "Activity"; readonly compensation: "none" | "plain" | "activity" } & Work)
   /**
    * With `isAbandonable`, a concurrent activity may fail the workflow while the job is still in its queue.
@@ -34,13 +48,33 @@ export type Step =
   | { readonly _tag: "Sleep"; readonly millis: number }
   | { readonly _tag: "Child"; readonly key: string; readonly isAwaited: boolean }
 
+export const nameStep = (step: Step, index: number): string => `${step._tag}${index}`
+
 export type Programs = ReadonlyMap<string, ReadonlyArray<Step>>
+
+/**
+ * How a node goes down. With `isolate`, it is first cut off, and is killed only at the end of the outage. Its
+ * shards thus stay idle, whereas the other runners take over at once after `kill` or `stop`.
+ */
+export type Outage = "kill" | "stop" | "isolate"
 
 export type Action =
   | { readonly _tag: "Wait"; readonly millis: number; readonly sweeps: boolean }
   /** Starts these workflows concurrently. With `waits`, their callers go on to wait for the results. */
   | { readonly _tag: "Start"; readonly keys: ReadonlyArray<string>; readonly waits: boolean }
   | { readonly _tag: "Approve" }
+  /**
+   * Gives a value to the next `Step.wait` of this workflow, `offsetMillis` after its deadline. If the wait
+   * has not begun, or that time has passed, it does so at once. With `crashes`, the workflow's node is
+   * isolated just before, so that the next runner finds both the value and a timer that is due.
+   */
+  | {
+      readonly _tag: "Signal"
+      readonly key: string
+      readonly offsetMillis: number
+      readonly crashes: boolean
+    }
+  | { readonly _tag: "StartAndInterrupt"; readonly key: string; readonly delayMillis: number }
   | { readonly _tag: "Operate"; readonly key: string; readonly operation: Operation }
   /** Interrupts a workflow, and this much later restarts the node that runs it, or all nodes. */
   | {
@@ -49,13 +83,19 @@ export type Action =
       readonly delayMillis: number
       readonly restartsAll: boolean
     }
-  | { readonly _tag: "Outage"; readonly how: "kill" | "stop"; readonly millis: number }
+  | { readonly _tag: "Outage"; readonly how: Outage; readonly millis: number }
+  /** Deploys this version of `ClusterMachine` to the node that holds the cluster back. */
+  | { readonly _tag: "Upgrade"; readonly version: number }
+  /** Lets all workflows end, and waits until all have expired that no defect keeps. */
+  | { readonly _tag: "AwaitExpiry" }
+
+export type ActionOf<Tag extends Action["_tag"]> = Extract<Action, { readonly _tag: Tag }>
 
 /**
  * The kind of action that a run draws most often. With an even mix, deletions and interrupts would end most
  * workflows before anything else could happen to them.
  */
-type Focus = "retries" | "deletions" | "faults" | "waiting"
+type Focus = "retries" | "deletions" | "faults" | "interrupts" | "waiting"
 
 export interface Scenario {
   readonly focus: Focus
@@ -64,28 +104,31 @@ export interface Scenario {
    * The first actions. The others depend on the workflows' states, so {@link drawAction} draws them later.
    */
   readonly opening: ReadonlyArray<Action>
-  /** The delay of each message between nodes. */
+  /** The version of `ClusterMachine` with which the cluster is created. `opening` upgrades an earlier one. */
+  readonly firstVersion: number
+  /** The longest delay of a message between nodes. */
   readonly latencyMillis: number
+  /** How much later one follower gets the log's entries; 0 if none lags. Its runner owns shards as usual. */
+  readonly lagMillis: number
   /** The time that running steps get when their runner stops. */
   readonly terminationMillis: number
 }
 
-export const draw = (rng: Rng): Scenario => {
-  const drawn: Scenario = {
-    focus: rng.oneOf(["retries", "deletions", "faults", "waiting"]),
-    programs: new Map(keys.map((key) => [key, drawProgram(rng, key)])),
-    opening: [{ _tag: "Start", keys: rootKeys, waits: false }],
-    latencyMillis: rng.oneOf([0, 1, 5]),
-    terminationMillis: rng.oneOf([0, 2000])
-  }
-  const aim = rng.next()
-  if (aim < 0.15) return aimAtSharedExpiry(drawn)
-  return aim < 0.92 ? drawn : aimAtFailedFamily(drawn)
-}
+export const newestVersion = ClusterMachine.internals.machine.version
+
+export const draw = (rng: Rng): Scenario => ({
+  focus: rng.oneOf(["retries", "deletions", "faults", "interrupts", "waiting"]),
+  programs: new Map(keys.map((key) => [key, drawProgram(rng, key)])),
+  opening: [{ _tag: "Start", keys: rootKeys, waits: false }],
+  firstVersion: newestVersion,
+  latencyMillis: rng.oneOf([0, 0, 1, 5, 100]),
+  lagMillis: rng.oneOf([0, 0, 0, 200, 1000]),
+  terminationMillis: rng.oneOf([0, 2000])
+})
 
 /** Each program begins with an activity, whose result is also that of the workflow. */
 const drawProgram = (rng: Rng, key: string): ReadonlyArray<Step> => {
-  const steps = Array.from({ length: rng.within([1, 3]) }, () => drawStep(rng, key))
+  const steps = Array.from({ length: rng.within([1, 4]) }, () => drawStep(rng, key))
   const isFirstAsk = (step: Step, index: number) =>
     step._tag !== "Child" ||
     steps.findIndex((other) => other._tag === "Child" && other.key === step.key) === index
@@ -101,6 +144,11 @@ const drawStep = (rng: Rng, key: string): Step => {
   if (awaitable.length > 0 && rng.happens(rootKeys.includes(key) ? 0.5 : 0.35))
     return { _tag: "Child", key: rng.oneOf(awaitable), isAwaited: true }
   return rng.oneOf<Step>([
+    drawCharge(rng),
+    drawCharge(rng),
+    drawCharge(rng),
+    { _tag: "Deadline", timeoutMillis: rng.oneOf([5000, 20_000]) },
+    { _tag: "Deadline", timeoutMillis: 45_000 },
     { _tag: "Child", key: rng.oneOf(keys), isAwaited: false },
     { _tag: "Approval" },
     { _tag: "Sleep", millis: rng.oneOf([1000, 20_000, 1.3 * keepFinishedMillis]) },
@@ -113,6 +161,21 @@ const drawStep = (rng: Rng, key: string): Step => {
   ])
 }
 
+export const drawCharge = (rng: Rng): Extract<Step, Charge> => ({
+  _tag: "Charge",
+  safety: rng.oneOf(["compensation", "compensation", "undo", "undo", "abortable with undo", "abortable"]),
+  millis: rng.oneOf([0, 200, 6000]),
+  failureChance: rng.oneOf([0.2, 0.6]),
+  maxAttempts: rng.oneOf([2, 4])
+})
+
+const drawSignal = (rng: Rng, key: string): Action => ({
+  _tag: "Signal",
+  key,
+  offsetMillis: rng.oneOf([-4000, -500, -2, 0, 2, 500, 500, 4000]),
+  crashes: rng.happens(0.5)
+})
+
 const drawActivity = (rng: Rng, failureChance: number): Step => ({
   _tag: "Activity",
   millis: rng.oneOf([0, 0, 200, 3000, 15_000]),
@@ -120,60 +183,10 @@ const drawActivity = (rng: Rng, failureChance: number): Step => ({
   compensation: rng.happens(0.25) ? rng.oneOf(["plain", "activity"]) : "none"
 })
 
-const activity = (millis: number, failure: Work["failure"] = "none"): Step => ({
-  _tag: "Activity",
-  millis,
-  failure,
-  compensation: "none"
-})
-
-/**
- * Begins with a child whose failure also fails its four parents, with one of which it forms a cycle. They are
- * more than one sweep checks, so a listing would show if they did not expire together.
- */
-const aimAtFailedFamily = (drawn: Scenario): Scenario => {
-  const parents = keys.slice(0, 4)
-  const parent: ReadonlyArray<Step> = [activity(0), { _tag: "Child", key: "g", isAwaited: true }]
-  const child: ReadonlyArray<Step> = [
-    activity(0),
-    { _tag: "Child", key: "a", isAwaited: false },
-    activity(200, "error")
-  ]
-  return {
-    ...drawn,
-    programs: new Map([...drawn.programs, ...parents.map((key) => [key, parent] as const), ["g", child]]),
-    opening: [
-      { _tag: "Start", keys: parents, waits: false },
-      { _tag: "Wait", millis: keepFinishedMillis + 15_000, sweeps: false },
-      { _tag: "Wait", millis: 100, sweeps: true }
-    ]
-  }
-}
-
-/**
- * Begins with a race that random actions hardly ever hit. Two parents ask for one child at the same moment,
- * just after it has outlived `keepFinished`, and before anything has swept it away. Both still see that it
- * has ended, so Effect registers neither as waiting. Then the child starts again, and must wake both.
- */
-const aimAtSharedExpiry = (drawn: Scenario): Scenario => {
-  const parent: ReadonlyArray<Step> = [activity(15_000), { _tag: "Child", key: "g", isAwaited: true }]
-  const child: ReadonlyArray<Step> = [activity(0), { _tag: "Sleep", millis: 5000 }]
-  return {
-    ...drawn,
-    programs: new Map([...drawn.programs, ["a", parent], ["b", parent], ["g", child]]),
-    opening: [
-      { _tag: "Start", keys: ["g"], waits: false },
-      { _tag: "Wait", millis: keepFinishedMillis - 5000, sweeps: false },
-      { _tag: "Start", keys: ["a", "b"], waits: false },
-      { _tag: "Wait", millis: keepFinishedMillis, sweeps: false }
-    ]
-  }
-}
-
 /** Draws the next action. An operator picks a workflow whose state suits the operation, if there is one. */
 export const drawAction = (
   rng: Rng,
-  { focus }: Scenario,
+  { focus, programs }: Scenario,
   listing: Listing,
   deletedKeys: ReadonlyArray<string>
 ): Action => {
@@ -195,6 +208,14 @@ export const drawAction = (
     delayMillis: rng.oneOf([0, 1, 20, 50, rng.within([50, 70]), rng.within([50, 150]), 500]),
     restartsAll: rng.happens(0.5)
   })
+  const startAndInterrupt: Action = {
+    _tag: "StartAndInterrupt",
+    key: rng.oneOf(keys),
+    delayMillis: rng.within([0, rng.oneOf([100, 5000, 20_000])])
+  }
+  const keysWithDeadline = keysIn("running", "suspended").filter((key) =>
+    programs.get(key)!.some(({ _tag }) => _tag === "Deadline")
+  )
   /** The weight of an action that belongs to this focus. */
   const weightFor = (own: Focus): number => (own === focus ? 6 : 1)
 
@@ -203,19 +224,23 @@ export const drawAction = (
     [focus === "retries" ? 1 : 4, start(rng.oneOf(keys), rng.oneOf(keys))],
     [weightFor("deletions"), onOneOf(deletedKeys.slice(-3), start)],
     [6, { _tag: "Approve" }],
+    [10, onOneOf(keysWithDeadline, (key) => drawSignal(rng, key))],
     [4, { _tag: "Wait", millis: rng.oneOf([100, 3000, 10_000]), sweeps: true }],
     [10, { _tag: "Wait", millis: rng.within([15_000, 50_000]), sweeps: rng.happens(0.9) }],
     [weightFor("retries"), operate("retry", "failed")],
-    [1, operate("retry despite compensations", "failed")],
+    [3, operate("retry", "parked")],
+    [1, operate("retry with force", "failed")],
+    [1, operate("retry from the start with force", "failed", "parked")],
     [2 * weightFor("retries"), operate("retry from the start", "failed")],
-    [weightFor("deletions"), operate("delete", "completed", "failed", "interrupted")],
+    [weightFor("deletions"), operate("delete", "completed", "failed", "interrupted", "parked")],
     [weightFor("deletions"), operate("delete with force", "running")],
     [weightFor("deletions"), operate("delete with force", "suspended")],
-    [1, operate("interrupt", "running", "suspended")],
+    [weightFor("interrupts"), operate("interrupt", "running", "suspended", "parked")],
+    [2 * weightFor("interrupts"), startAndInterrupt],
     [weightFor("faults"), onOneOf(keysIn("running", "suspended"), interruptAndRestart)],
     [
       weightFor("faults"),
-      { _tag: "Outage", how: rng.oneOf(["kill", "kill", "stop"]), millis: rng.oneOf([0, 10_000]) }
+      { _tag: "Outage", how: rng.oneOf(["kill", "kill", "stop", "isolate"]), millis: rng.oneOf([0, 10_000]) }
     ]
   ]
   return rng.oneOf(
