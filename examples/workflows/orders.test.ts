@@ -69,7 +69,10 @@ it.effect("a cancellation while the order is being shipped is too late, and refu
 
 it.effect.each([
   { title: "is declined", charge: () => Effect.fail(new Declined()) },
-  { title: "gets no answer until the order is cancelled", charge: () => Effect.fail(new Error("no reply")) }
+  {
+    title: "gets no answer until the order is cancelled",
+    charge: () => Effect.timeout(Effect.never, "1 second")
+  }
 ])("a charge that $title is undone, and nothing is shipped", ({ charge }) => {
   const { app, calls } = makeApp({ charge })
   return Effect.gen(function* () {
