@@ -189,6 +189,30 @@ describe("a release that can't decode a saved result", () => {
       expect(app.done).toEqual(["reserve", "charge", "refund", "release"])
     }).pipe(provideNode)
   )
+
+  it.effect(
+    "a compensating workflow waits for the rollback, even if its replay stops before the failure",
+    () =>
+      Effect.gen(function* () {
+        const app = Releases.make()
+        const release = (Plan: Plan, undo: Effect.Effect<void>) =>
+          Order.toLayer(() =>
+            Effect.andThen(
+              Step.make("plan", Effect.succeed(plan), { success: Plan, undo }),
+              Effect.fail("out of stock")
+            )
+          )
+        const id = yield* app.during(release(OldPlan, Effect.never), startOrder)
+
+        yield* app.during(release(NewPlan, app.note("cancel plan")), drive(Effect.void))
+        expect(app.defects).toEqual([expect.stringContaining(`can't decode the step "plan"`)])
+
+        const good = release(OldPlan, app.note("cancel plan"))
+        const ended = yield* app.during(good, Effect.andThen(drive(Effect.void), show(id)))
+        expect(ended).toMatchObject({ state: "failed", error: "out of stock" })
+        expect(app.done).toEqual(["cancel plan"])
+      }).pipe(provideNode)
+  )
 })
 
 it.effect("a child whose payload can't be decoded waits for a retry, and its parent waits for it", () =>

@@ -21,9 +21,11 @@ import * as DurableDeferred from "effect/workflow/DurableDeferred"
 import { WorkflowEngine, WorkflowInstance } from "effect/workflow/WorkflowEngine"
 import { abandonCaller } from "../storage/Abandonment.ts"
 import { CurrentExecution, type Execution, isEnding, suspendAsFailed } from "./Execution.ts"
-import { interruptName } from "./Runs.ts"
+import { compensatingName, interruptName } from "./Runs.ts"
 
 const InterruptSignal = DurableDeferred.make(interruptName)
+/** The note that a failed workflow saves before its compensations run (see `Compensations.ts`). */
+const Compensating = DurableDeferred.make(compensatingName)
 
 const make = Effect.gen(function* () {
   const inner = yield* WorkflowEngine
@@ -35,13 +37,19 @@ const make = Effect.gen(function* () {
     const reason = describeUnreadable(what, error)
     // Effect applies a pending interrupt when a workflow suspends. It would run only the compensations that
     // this execution has reached, and the others, such as the refund of the unreadable charge, would be lost.
-    const maySuspend = !isEnding(execution) && !(yield* isInterruptPending(execution))
+    const hasInterrupt = yield* isSaved(InterruptSignal, execution)
+    // A replay may not yet have reached the failure that an earlier execution has begun to compensate.
+    const isCompensating = isEnding(execution) || (yield* isSaved(Compensating, execution))
+    const maySuspend = !hasInterrupt && !isCompensating
     return yield* maySuspend ? suspendAsFailed(execution, reason) : waitForNextRunner(execution, reason)
   })
 
-  const isInterruptPending = ({ instance }: Execution): Effect.Effect<boolean> =>
+  const isSaved = (
+    deferred: DurableDeferred.DurableDeferred<Schema.Void>,
+    { instance }: Execution
+  ): Effect.Effect<boolean> =>
     inner
-      .deferredResult(InterruptSignal)
+      .deferredResult(deferred)
       .pipe(Effect.provideService(WorkflowInstance, instance), Effect.map(Option.isSome))
 
   /** `call` must return a saved failure as a value, so that only decoding makes it die of a `SchemaError`. */
