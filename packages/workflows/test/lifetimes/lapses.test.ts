@@ -56,6 +56,16 @@ describe.each([
     apply({ _tag: "RetryWorkflow", id: "order", fromStart, force: true })
     assert.strictEqual(stateOf("order"), "running")
   })
+
+  it.each([false, true])("needs force only once, with fromStart %s", (fromStart) => {
+    const { apply, expire, pass, stateOf, stop } = setUpOrder(result)
+    pass()
+    expire()
+    apply({ _tag: "RetryWorkflow", id: "order", fromStart, force: true })
+    stop("order", result)
+    apply({ _tag: "RetryWorkflow", id: "order", fromStart })
+    assert.strictEqual(stateOf("order"), "running")
+  })
 })
 
 it("a workflow that has slept for long, and dies in its replay, keeps its hold for keepFinished from then", () => {
@@ -118,6 +128,27 @@ it("the hold of a child lapses even after a restart has replaced the child's run
   pass()
   assert.deepStrictEqual(expire(), ["order", "parcel"])
 })
+
+it.each([
+  { version: 2, kept: ["order", "parcel", "unrelated"] },
+  { version: 3, kept: ["order", "parcel"] }
+])(
+  "in version $version, a child that a restart has replaced goes to sleep, and $kept stay",
+  ({ kept, version }) => {
+    const { apply, expire, pass, stop, store, switchTo, ask } = setUp(0)
+    store("unrelated", completed)
+    ask("order")
+    store("parcel", failed(bug), "order")
+    stop("order", failed(bug))
+    switchTo(version)
+    expire()
+    apply({ _tag: "RetryWorkflow", id: "order", fromStart: true })
+    store("parcel", suspended, "order")
+    stop("order", suspended)
+    pass()
+    assert.deepStrictEqual(expire(), kept)
+  }
+)
 
 it("holds lapse in batches, and their marks don't count against maxBytes", () => {
   const { ask, pass, state, store, switchTo } = setUp(1)

@@ -1,5 +1,5 @@
-/** What becomes of the children of a restarted workflow when that is interrupted (see `Restarts.ts`). */
-import { assert, it } from "vitest"
+/** Which children of a restarted workflow run again (see `Restarts.ts`). */
+import { assert, expect, it } from "vitest"
 import { bug, completed, failed, setUp } from "../support/WorkflowsByHand.ts"
 
 const interrupted = failed({ _tag: "Interrupt" })
@@ -42,4 +42,50 @@ it("if the restarted workflow fails instead, its retry still restarts the child"
   apply({ _tag: "RetryWorkflow", id: "order", fromStart: false })
   ask("charge", "order")
   assert.strictEqual(stateOf("charge"), "running")
+})
+
+it.each([
+  { version: 2, state: "running" },
+  { version: 3, state: "completed" }
+])(
+  "in version $version, a restart leaves a grandchild that an expired workflow had started $state",
+  ({ state, version }) => {
+    const { apply, ask, expire, pass, stateOf, stop, store } = setUp(version)
+    ask("order")
+    // An unrelated payment starts the charge, which ends later, and so outlives that payment.
+    ask("payment")
+    ask("charge", "payment")
+    stop("payment", completed)
+    pass(0.5)
+    stop("charge", completed)
+    pass(0.5)
+    assert.deepStrictEqual(expire(), ["charge", "order"])
+
+    // The order's own payment has the same key, and only reads the charge.
+    ask("payment", "order")
+    ask("charge", "payment")
+    stop("payment", completed)
+    stop("order", failed(bug))
+    apply({ _tag: "RetryWorkflow", id: "order", fromStart: true })
+    store("payment", completed, "order")
+    ask("charge", "payment")
+    assert.strictEqual(stateOf("charge"), state)
+  }
+)
+
+it("a second restart still covers a marked grandchild that is older than its replaced starter", () => {
+  const { apply, ask, stop, store } = setUp()
+  ask("order")
+  ask("payment", "order")
+  ask("charge", "payment")
+  store("receipt", completed, "charge")
+  for (const id of ["charge", "payment", "order"]) stop(id, failed(bug))
+  apply({ _tag: "RetryWorkflow", id: "order", fromStart: true })
+  store("payment", failed(bug), "order")
+  stop("order", failed(bug))
+
+  apply({ _tag: "DeleteWorkflow", id: "receipt", force: false })
+  expect(apply({ _tag: "RetryWorkflow", id: "order", fromStart: true })).toMatchObject({
+    value: { reason: expect.stringContaining("receipt was deleted") as unknown }
+  })
 })

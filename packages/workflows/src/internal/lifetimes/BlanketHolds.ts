@@ -2,17 +2,9 @@
  * Stores the blanket holds of `Upgrade.ts`. With such a hold, a workflow from an earlier release keeps every
  * workflow that may be its child.
  *
- * Each hold is stored as a bookkeeping request (see `Bookkeeping.ts`) that its holder owns. Snapshots contain
- * that form, so it can't change, and the other files see only {@link BlanketHold}:
- *
- * ```text
- * in BlanketHold      in the stored request
- * key                 primaryKey
- * holder              parent, which is the primary key of the holder's run
- * phase               entityId, so that the index of entities lists the holds of each phase in order
- * coversUntilMillis   endedMillis, by which `WorkflowIndex` sorts the holds
- * firstNewDelivery    position + 1
- * ```
+ * Each hold is stored as a bookkeeping request (see `Bookkeeping.ts`). Snapshots of earlier releases contain
+ * that form, so it can't change. Only `encode` and `decode` know which field of the request stores what, and
+ * the other files see a {@link BlanketHold}.
  */
 import { type Request, Tags } from "../machine/Message.ts"
 import type { Messages } from "../machine/Messages.ts"
@@ -25,60 +17,81 @@ import * as Bookkeeping from "./Bookkeeping.ts"
 export type Phase = "Waiting" | "Replaying" | "Idle"
 
 export interface BlanketHold {
-  /** Identifies the stored hold. It stays the same even if a restart replaces the holder's run. */
-  readonly key: string
   /** The current run of the workflow that has this hold. */
   readonly holder: Request
+  /**
+   * The id that the holder's run had when the hold was added, under which the hold is stored. It differs from
+   * `holder.id` once a restart has replaced that run.
+   */
+  readonly originalRunId: string
   readonly phase: Phase
   /** The hold _covers_, and so keeps, every workflow that has ended at or before this time. */
   readonly coversUntilMillis: number
-  /**
-   * A runner executes a run once for each of its delivery indexes (see `Message.ts`). An execution with this
-   * index or a higher one has begun after the upgrade, and so stores a link to each child that it asks for.
-   */
-  readonly firstNewDelivery: number
+  /** The holder's executions up to this delivery index are old ones (see `Upgrade.ts`). */
+  readonly lastOldDelivery: number
 }
+
+// --- the stored form ------------------------------------------------------------------------------------
+
+const keyPrefix = `${Tags.blanketHold}/`
+
+// The holds in each phase are addressed to one entity, so that the index of entities lists them in order.
+const entityType = "Workflow/-/Upgrade"
+const entityIdOf: Readonly<Record<Phase, string>> = { Waiting: "waiting", Replaying: "replaying", Idle: "" }
+const phaseOf: Readonly<Record<string, Phase>> = { waiting: "Waiting", replaying: "Replaying", "": "Idle" }
+
+const encode = (hold: BlanketHold) => ({
+  parent: hold.holder.primaryKey,
+  primaryKey: keyPrefix + hold.originalRunId,
+  entityId: entityIdOf[hold.phase],
+  endedMillis: hold.coversUntilMillis,
+  position: hold.lastOldDelivery
+})
+
+/** The holder is always found, because deleting a workflow also deletes its hold. */
+const decode = (messages: Messages, stored: Request): BlanketHold => ({
+  holder: messages.withKey(stored.parent)!,
+  originalRunId: stored.primaryKey!.slice(keyPrefix.length),
+  phase: phaseOf[stored.entityId]!,
+  coversUntilMillis: stored.endedMillis!,
+  lastOldDelivery: stored.position
+})
 
 // --- changes --------------------------------------------------------------------------------------------
 
-export const add = (messages: Messages, hold: Omit<BlanketHold, "key">): void => {
-  const { coversUntilMillis, firstNewDelivery, holder, phase } = hold
-  const fields = {
-    shard: holder.shard,
-    entityType,
-    entityId: entityIds[phase],
-    tag: Tags.blanketHold,
-    primaryKey: keyOf(holder.id),
-    parent: holder.primaryKey
-  }
-  // `Bookkeeping.add` stores the index as `position`, and the time as `endedMillis`.
-  Bookkeeping.add(messages, fields, { index: firstNewDelivery - 1, timestampMillis: coversUntilMillis })
+export const add = (messages: Messages, hold: BlanketHold): void => {
+  const { shard } = hold.holder
+  Bookkeeping.addWithPosition(messages, { shard, entityType, tag: Tags.blanketHold, ...encode(hold) })
 }
 
-/** Stores these changes of a hold, which then comes last in its phase. */
-export const update = (
-  messages: Messages,
-  hold: BlanketHold,
-  changes: Partial<Pick<BlanketHold, "firstNewDelivery" | "phase">>
-): void => {
-  const { firstNewDelivery, key, phase } = { ...hold, ...changes }
-  messages.replace({ ...messages.withKey(key)!, entityId: entityIds[phase], position: firstNewDelivery - 1 })
-}
+/** Stores a changed hold, which then comes last in its phase. */
+export const update = (messages: Messages, hold: BlanketHold): void =>
+  messages.replace({ ...storedRequestOf(messages, hold), ...encode(hold) })
 
-export const remove = (messages: Messages, { key }: BlanketHold): void =>
-  messages.remove(messages.withKey(key)!)
+export const remove = (messages: Messages, hold: BlanketHold): void =>
+  messages.remove(storedRequestOf(messages, hold))
+
+const storedRequestOf = (messages: Messages, hold: BlanketHold): Request =>
+  messages.withKey(encode(hold).primaryKey)!
 
 // --- lookups --------------------------------------------------------------------------------------------
 
-/** The hold that was added for the run with this request id. */
-export const ofRun = (messages: Messages, runId: string): BlanketHold | undefined => {
-  const stored = messages.withKey(keyOf(runId))
+/** The hold whose `holder` is this run. */
+export const withHolder = (messages: Messages, run: Request): BlanketHold | undefined => {
+  // Once the upgrade is over, this spares each reply the search through the run's links.
+  if (messages.workflows.blanketHolds.size === 0) return undefined
+  const stored = Bookkeeping.ownedBy(messages, run).find(({ tag }) => tag === Tags.blanketHold)
+  return stored === undefined ? undefined : decode(messages, stored)
+}
+
+export const withOriginalRunId = (messages: Messages, runId: string): BlanketHold | undefined => {
+  const stored = messages.withKey(keyPrefix + runId)
   return stored === undefined ? undefined : decode(messages, stored)
 }
 
 /** The first `limit` holds in this phase, in the order in which they have entered it. */
 export const inPhase = (messages: Messages, phase: Phase, limit = Infinity): ReadonlyArray<BlanketHold> => {
-  const stored = messages.eachOfEntity(entityType, entityIds[phase]).take(limit)
+  const stored = messages.eachOfEntity(entityType, entityIdOf[phase]).take(limit)
   return Array.from(stored, (request) => decode(messages, request))
 }
 
@@ -97,31 +110,10 @@ export function* holdersBetween(
   messages: Messages,
   { beforeMillis, fromMillis }: { readonly fromMillis: number; readonly beforeMillis: number }
 ): Generator<Request> {
-  const isTooNew = (stored: Request): boolean => stored.endedMillis! >= beforeMillis
+  const isTooNew = (stored: Request): boolean => decode(messages, stored).coversUntilMillis >= beforeMillis
   for (const stored of messages.workflows.blanketHolds.before(isTooNew)) {
     const { coversUntilMillis, holder } = decode(messages, stored)
     if (coversUntilMillis < fromMillis) return
     yield holder
   }
 }
-
-// --- the stored form ------------------------------------------------------------------------------------
-
-const entityType = "Workflow/-/Upgrade"
-const entityIds: Readonly<Record<Phase, string>> = { Waiting: "waiting", Replaying: "replaying", Idle: "" }
-
-const keyOf = (runId: string): string => `${Tags.blanketHold}/${runId}`
-
-const phaseOf = ({ entityId }: Request): Phase => {
-  if (entityId === entityIds.Waiting) return "Waiting"
-  return entityId === entityIds.Replaying ? "Replaying" : "Idle"
-}
-
-/** The holder is always stored, because deleting a workflow also deletes the requests that it owns. */
-const decode = (messages: Messages, stored: Request): BlanketHold => ({
-  key: stored.primaryKey!,
-  holder: messages.withKey(stored.parent)!,
-  phase: phaseOf(stored),
-  coversUntilMillis: stored.endedMillis!,
-  firstNewDelivery: stored.position + 1
-})

@@ -24,12 +24,22 @@ export interface Fields extends Pick<Request, "entityId" | "entityType" | "paren
   readonly primaryKey: string
 }
 
-/** Stores a bookkeeping request, unless one with this primary key is stored already. */
-export const add = (messages: Store, fields: Fields, { index, timestampMillis }: Moment): void => {
-  const { entityId, entityType, parent, primaryKey, shard, tag } = fields
-  // The key also serves as the id. Effect's ids are numbers, but another client may have chosen any id.
-  const isTaken = messages.withKey(primaryKey) !== undefined || messages.withIds([primaryKey]).length > 0
-  if (isTaken) return
+/** Stores a fact that arises now, unless it is stored already. */
+export const add = (messages: Store, fields: Fields, now: Moment): void =>
+  addWithPosition(messages, { ...fields, position: now.index, endedMillis: now.timestampMillis })
+
+/** Like {@link add}, for a fact that chooses the request's `position` and `endedMillis` itself. */
+export const addWithPosition = (
+  messages: Store,
+  fields: Fields & { readonly position: number; readonly endedMillis: number }
+): void => {
+  const { endedMillis, entityId, entityType, parent, position, primaryKey, shard, tag } = fields
+  const isStored = messages.withKey(primaryKey) !== undefined
+  // The key also serves as the id, which no runner's request can have, because Effect's ids are numbers. If a
+  // client that writes its own commands has taken the id, the fact is dropped. Overwriting that client's
+  // request would corrupt the indexes.
+  const isIdTaken = messages.withIds([primaryKey]).length > 0
+  if (isStored || isIdTaken) return
   messages.restore({
     _tag: "Request",
     id: primaryKey,
@@ -41,13 +51,13 @@ export const add = (messages: Store, fields: Fields, { index, timestampMillis }:
     deliverAtMillis: null,
     body: "{}",
     parent,
-    arrival: index,
-    position: index,
+    arrival: position,
+    position,
     replies: [],
     signals: [],
-    savedMillis: timestampMillis,
-    openedMillis: timestampMillis,
-    endedMillis: timestampMillis
+    savedMillis: endedMillis,
+    openedMillis: endedMillis,
+    endedMillis
   })
 }
 

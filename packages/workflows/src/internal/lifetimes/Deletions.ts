@@ -57,7 +57,7 @@ export const remove = (
   // The links to the parents were deleted with the workflow, but the tombstone needs them. Without them, it
   // could expire before a failed parent, whose retry would then run the deleted workflow again.
   const links = requests.filter((request) => request.parent !== null)
-  for (const link of links) Holds.addInPlaceOf(messages, link, now)
+  for (const link of links) Holds.add(messages, link, now)
   return undefined
 }
 
@@ -65,8 +65,11 @@ export const remove = (
  * Finds an unfinished parent that waits for this run, and would wait forever after the deletion. A parent
  * does not count if the run waits for it in turn, or no workflow in such a cycle could ever be deleted.
  */
-const findDependentParent = (messages: Messages, run: Request): Request | undefined =>
-  parentsOf(messages, run).find((parent) => !isSettled(parent) && !withAncestors(messages, parent).has(run))
+const findDependentParent = (messages: Messages, run: Request): Request | undefined => {
+  const unfinishedParents = parentsOf(messages, run).filter((parent) => !isSettled(parent))
+  const isInCycle = (parent: Request): boolean => withAncestors(messages, parent).has(run)
+  return unfinishedParents.find((parent) => !isInCycle(parent))
+}
 
 /** The run, and all that wait for it, directly or through their children. */
 const withAncestors = (messages: Messages, run: Request): ReadonlySet<Request> => {
@@ -78,11 +81,13 @@ const withAncestors = (messages: Messages, run: Request): ReadonlySet<Request> =
 
 // --- requests after the deletion ------------------------------------------------------------------------
 
-/** The tombstone that must answer this request, if its sender or its target is a deleted workflow. */
+/**
+ * The tombstone that must answer this request: that of a deleted parent that tries to start a child, or that
+ * of the deleted workflow to which the request is addressed. A workflow addresses its steps and timers to
+ * itself.
+ */
 export const findTombstone = (messages: Messages, request: NewRequest): Request | undefined => {
   if (!isWorkflowType(request.entityType)) return undefined
-  // A deleted workflow that is still being executed must not start a child. Its steps and timers are
-  // addressed to its own execution id, so the last line covers those.
   const parent = request.tag === "run" ? messages.withKey(request.parent) : undefined
   if (parent !== undefined && isTombstone(parent)) return parent
   return Tombstones.withExecutionId(messages, request.entityId)

@@ -1,6 +1,7 @@
 /**
  * How version 2 of `ClusterMachine` decides expiry. Stored logs are replayed with these rules, so they must
- * not change. `Lifetimes.ts` defines the terms, and has the current rules.
+ * not change, and neither must `decideWithParents`, which they share with the current rules in
+ * `Lifetimes.ts`. That file also defines the terms.
  *
  * The versions differ only in how they treat a blanket hold, with which a workflow from an earlier release
  * (its _holder_) keeps all workflows that had ended when it stopped. In version 2, the holder counts as a
@@ -23,7 +24,7 @@ import { allParentsOf } from "../workflows/Runs.ts"
 import * as BlanketHolds from "./BlanketHolds.ts"
 import { decideWithParents, type ExpiryContext } from "./Lifetimes.ts"
 
-/** Limits the work of one command. This number is a format, because it decides what a log entry does. */
+/** Limits the work of one command. Stored logs are replayed with this number, so it must not change. */
 const maxHoldersPerCommand = 200
 
 /** Deletes holders, from the newest to the oldest, until it reaches one that has not expired. */
@@ -61,12 +62,13 @@ const decide = (context: ExpiryContext, run: Request): ExpiryDecision => {
  * search has those already.
  */
 const makeParentLister = (messages: Messages): ((run: Request) => Iterable<Request>) => {
-  /** The earliest end among the runs so far. The holders that cover this time have all been listed. */
-  let earliestEndMillis = Infinity
-  return function* (run) {
-    const endedMillis = run.endedMillis!
-    yield* allParentsOf(messages, run)
-    yield* BlanketHolds.holdersBetween(messages, { fromMillis: endedMillis, beforeMillis: earliestEndMillis })
-    earliestEndMillis = Math.min(earliestEndMillis, endedMillis)
+  /** The holders that cover this time have all been listed. */
+  let listedFromMillis = Infinity
+  return (run) => {
+    const notYetListed = { fromMillis: run.endedMillis!, beforeMillis: listedFromMillis }
+    listedFromMillis = Math.min(listedFromMillis, notYetListed.fromMillis)
+    // Both lists are lazy, because a search usually ends at the first parent.
+    const lists = [allParentsOf(messages, run), BlanketHolds.holdersBetween(messages, notYetListed)]
+    return lists.values().flatMap((list) => list)
   }
 }

@@ -11,6 +11,7 @@
  * A hold is stored as a bookkeeping request (see `Bookkeeping.ts`) to the child, which the parent owns. Its
  * tag says whether the parent waits for the child's result, or has detached the child.
  */
+import type { ApplyMeta } from "@effect-raft/core/StateMachine"
 import {
   isSettled,
   isWorkflowRun,
@@ -23,29 +24,38 @@ import type { Messages } from "../machine/Messages.ts"
 import { isDetached } from "../workflows/Runs.ts"
 import * as Bookkeeping from "./Bookkeeping.ts"
 
-/** Adds a hold if an unfinished workflow has sent `duplicate` to ask for `child`, and has not started it. */
+/** Adds a hold if an unfinished workflow has sent `duplicate` to ask for `child`, and needs one. */
 export const addForDuplicate = (
   messages: Messages,
   duplicate: NewRequest,
   child: Request,
-  now: Moment
+  meta: ApplyMeta
 ): void => {
   const parent = messages.withKey(duplicate.parent)
   if (!isWorkflowRun(duplicate) || parent === undefined || isSettled(parent)) return
-  const asksForItself = parent === child
-  // The child's run is already a link to its starter.
   const isStarter = duplicate.parent === child.parent
-  if (asksForItself || isStarter) return
-  add(messages, duplicate, child.shard, now)
+  const starterGetsNoHold = meta.machineVersion < 3
+  if ((isStarter && starterGetsNoHold) || !isNeeded(duplicate, child)) return
+  // If the number of shards has changed since the child started, the duplicate names another shard.
+  add(messages, { ...duplicate, shard: child.shard }, meta)
 }
 
-/** Adds a hold in place of a link that has been deleted, so that the child is still kept for that parent. */
-export const addInPlaceOf = (messages: Messages, link: Request, now: Moment): void =>
-  add(messages, link, link.shard, now)
+/**
+ * Whether the parent that asks for `child` with this request needs a hold. The child's starter usually
+ * doesn't, because the child's run is a link to it. But if it has detached the child and now waits for it,
+ * that link says "detached", and would let an operator delete or retry a child whose result is in use.
+ */
+export const isNeeded = (request: NewRequest, child: Request): boolean => {
+  const asksForItself = request.parent === child.primaryKey
+  if (asksForItself) return false
+  const isStarter = request.parent === child.parent
+  if (!isStarter) return true
+  return isDetached(child) && !isDetached(request)
+}
 
-/** Stores a hold with the same child and the same parent as `link`. */
-const add = (messages: Messages, link: NewRequest, shard: string, now: Moment): void => {
-  const { entityId, entityType, parent } = link
+/** Stores a hold with the same child and the same parent as `link`, which need not be stored itself. */
+export const add = (messages: Messages, link: NewRequest, now: Moment): void => {
+  const { entityId, entityType, parent, shard } = link
   const hold = { shard, entityType, entityId, tag: tagOf(link), primaryKey: keyOf(link), parent }
   Bookkeeping.add(messages, hold, now)
 }

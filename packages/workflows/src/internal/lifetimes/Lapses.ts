@@ -8,8 +8,12 @@
  *
  * So the hold of a failed workflow _lapses_ `keepFinished` after its latest failure. The workflow still keeps
  * the children that it has links to, such as those that it has started. But a child that it has only read may
- * now expire, and a retry would run that child again. The workflow therefore gets the mark `lapsed`, and a
- * retry or restart is refused unless the operator passes `force`.
+ * now expire, and a retry would run that child again. The workflow therefore gets the mark `lapsed`. Its next
+ * retry or restart is refused unless the operator passes `force`, and then removes the mark.
+ *
+ * A workflow that `Workflow.SuspendOnFailure` has stopped counts as failed too, because it also waits for an
+ * operator. `Workflow.resume` and an interrupt can replay such a workflow, and they ignore the mark: they
+ * reach the state machine as a `ResetRequest`, which has no way to refuse.
  */
 import type { Moment, Request } from "../machine/Message.ts"
 import { type Limits, type Messages, pastRetention } from "../machine/Messages.ts"
@@ -19,7 +23,7 @@ import { workflowNameOf } from "../workflows/WorkflowIndex.ts"
 import * as BlanketHolds from "./BlanketHolds.ts"
 import * as Marks from "./Marks.ts"
 
-/** Limits the work of one command. This number is a format, because it decides what a log entry does. */
+/** Limits the work of one command. Stored logs are replayed with this number, so it must not change. */
 const maxLapsesPerCommand = 200
 
 /**
@@ -38,12 +42,9 @@ export const lapseOldHolds = (messages: Messages, limits: Limits, now: Moment): 
   }
 }
 
-/**
- * Refuses to run a workflow again whose hold has lapsed, unless that is forced. `force` also overrides the
- * checks for compensations. So this check must come before those, and its text mentions both risks.
- */
-export const checkNotLapsed = (messages: Messages, run: Request, force: boolean): Refusal | undefined => {
-  if (force || !Marks.has(messages, run, "lapsed")) return undefined
+/** The text also mentions compensations, because the `force` that it suggests skips the checks for those. */
+export const checkNotLapsed = (messages: Messages, run: Request): Refusal | undefined => {
+  if (!Marks.has(messages, run, "lapsed")) return undefined
   return (
     `${workflowNameOf(run)} ${run.entityId} was started by an earlier release, and failed more than keepFinished ago. ` +
     "If it executes a child that someone else had started, that child may have expired, and would run again. " +

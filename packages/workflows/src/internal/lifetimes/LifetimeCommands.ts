@@ -118,11 +118,6 @@ const RequestsOfEntity = {
 
 // --- what operators send, where `id` is a workflow's execution id ---------------------------------------
 
-/** How the versions differ in a retry (see `RetryOptions` in `workflows/Actions.ts`). */
-interface RetryRules {
-  readonly keepsErrors: boolean
-}
-
 const retryFields = {
   id: Schema.String,
   fromStart: Schema.Boolean,
@@ -130,7 +125,7 @@ const retryFields = {
 }
 
 /** Runs a failed workflow again, from its failed step or from its start. */
-const makeRetryWorkflow = ({ keepsErrors }: RetryRules) => ({
+const RetryWorkflow = {
   payload: retryFields,
   error: CommandError,
   apply: (
@@ -139,11 +134,9 @@ const makeRetryWorkflow = ({ keepsErrors }: RetryRules) => ({
     meta: ApplyMeta
   ) =>
     applyAction(state, "retry", id, (run) =>
-      fromStart
-        ? Restarts.restart(state, run, force, meta)
-        : Retries.retry(state, run, { force, keepsErrors }, meta)
+      fromStart ? Restarts.restart(state, run, force, meta) : Retries.retry(state, run, force, meta)
     )
-})
+}
 
 const childrenToRetryFields = {
   id: Schema.String,
@@ -151,16 +144,20 @@ const childrenToRetryFields = {
   force: Schema.optionalKey(Schema.Boolean)
 }
 
+const ExecutionIds = Schema.Array(Schema.String)
+const Refusal = Schema.String
+
 /**
- * The execution ids of the failed descendants to retry before a workflow, or a string that says why the retry
- * would be refused. For an unknown id the list is empty, and `RetryWorkflow` reports the error.
+ * The failed descendants to retry before a workflow, or why the retry would be refused. For an unknown id the
+ * list is empty, and `RetryWorkflow` reports the error. The two cases have no tags, because clients of
+ * earlier releases decode this answer. A query has no `meta.machineVersion`, so each version makes its own.
  */
-const makeChildrenToRetry = ({ keepsErrors }: RetryRules) => ({
+const makeChildrenToRetry = (machineVersion: number) => ({
   payload: childrenToRetryFields,
-  success: Schema.Union([Schema.Array(Schema.String), Schema.String]),
+  success: Schema.Union([ExecutionIds, Refusal]),
   read: (state: ClusterState, { force = false, id, nowMillis }: Payload<typeof childrenToRetryFields>) => {
     const run = runWithId(state.messages, id)
-    return run === undefined ? [] : Retries.childrenToRetry(state, run, { force, keepsErrors }, nowMillis)
+    return run === undefined ? [] : Retries.childrenToRetry(state, run, { force, machineVersion }, nowMillis)
   }
 })
 
@@ -182,13 +179,13 @@ export const ofVersion2 = {
     DeleteEntity,
     DeleteFinished,
     OfferElement,
-    RetryWorkflow: makeRetryWorkflow({ keepsErrors: false }),
+    RetryWorkflow,
     DeleteWorkflow
   },
-  queries: { ChildrenToRetry: makeChildrenToRetry({ keepsErrors: false }), RequestsOfEntity }
+  queries: { ChildrenToRetry: makeChildrenToRetry(2), RequestsOfEntity }
 }
 
 export const ofVersion3 = {
-  commands: { SaveReplies: SaveRepliesOfVersion3, RetryWorkflow: makeRetryWorkflow({ keepsErrors: true }) },
-  queries: { ChildrenToRetry: makeChildrenToRetry({ keepsErrors: true }) }
+  commands: { SaveReplies: SaveRepliesOfVersion3 },
+  queries: { ChildrenToRetry: makeChildrenToRetry(3) }
 }

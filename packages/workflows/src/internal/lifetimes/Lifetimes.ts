@@ -22,7 +22,8 @@
  * 1. Only expiry frees a key. A deletion leaves a tombstone in place of the run (`Deletions.ts`), and a
  *    restart replaces runs without deleting them first (`Restarts.ts`).
  * 2. A workflow expires `keepFinished` after its last message, unless it has a job in a queue, a defect has
- *    ended it, or it has a parent that can still be replayed or retried.
+ *    ended it, or it has an unfinished parent. If it has a failed parent, whose retry would ask for it again,
+ *    it stays until that parent expires too.
  * 3. A workflow from before version 2 may lack links to its children. Until it has been replayed, its blanket
  *    hold keeps every workflow that had ended when it stopped (`Upgrade.ts`). From version 3 on, the hold of
  *    a failed workflow ends after `keepFinished` (`Lapses.ts`).
@@ -73,6 +74,9 @@ export const expiry =
  * Applies rule 2 to a run or a tombstone. A failed parent can be retried for as long as it is stored, so the
  * child may only expire together with it, and the same goes for that parent's own failed parents. If any
  * workflow in this group must stay, all of them stay.
+ *
+ * Logs of version 2 are replayed with this function too (see `ExpiryOfVersion2.ts`). So a new version that
+ * changes it, or any function below it, must leave a copy there.
  */
 export const decideWithParents = (
   context: ExpiryContext,

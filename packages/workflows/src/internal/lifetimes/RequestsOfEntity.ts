@@ -40,10 +40,11 @@ const listRun = (messages: Messages, primaryKey: string): ReadonlyArray<Request>
  * Lists the _registrations_ among the requests to a child. They tell Effect which parents to wake when the
  * child ends.
  *
- * Effect registers a parent only if that parent has seen the child unfinished. But a parent may see a
- * finished child, which expires just before the parent's request arrives, and is started again by someone
- * else. That parent waits without a registration, and has only a hold. So such a hold is listed as a
- * registration too.
+ * A waiting parent's hold is listed as a registration too, because the parent may lack a real one:
+ *
+ * 1. Receipt sees that Charge has finished, so Effect does not register Receipt.
+ * 2. Charge expires, and someone else starts it again.
+ * 3. Receipt's request for Charge arrives. It gets a hold, and waits for the new Charge.
  */
 const listRegistrations = (messages: Messages, requests: ReadonlyArray<Request>): ReadonlyArray<Request> => {
   const registrations = requests.filter(isRegistration)

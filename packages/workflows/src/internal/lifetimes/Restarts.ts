@@ -31,17 +31,15 @@ import {
   type Refusal
 } from "../workflows/Actions.ts"
 import { outcomeOf } from "../workflows/Outcome.ts"
-import { awaitedChildrenOf, compensatingName, deferredKey, isStep } from "../workflows/Runs.ts"
+import { awaitedChildrenOf, isStep } from "../workflows/Runs.ts"
 import { workflowNameOf } from "../workflows/WorkflowIndex.ts"
+import * as CompensationNotes from "./CompensationNotes.ts"
 import * as Holds from "./Holds.ts"
 import { checkNotLapsed } from "./Lapses.ts"
 import * as Marks from "./Marks.ts"
 import { isShared } from "./SharedChildren.ts"
 
-/**
- * Restarts a failed workflow, or changes nothing and returns why not. `force` overrides only
- * `checkNotLapsed`.
- */
+/** Restarts a failed workflow, or changes nothing and returns why not. `force` skips {@link checkRisks}. */
 export const restart = (
   state: ClusterState,
   run: Request,
@@ -49,22 +47,18 @@ export const restart = (
   meta: ApplyMeta
 ): Refusal | undefined => {
   const { messages } = state
-  const descendants = findOwnDescendants(messages, run)
-  const family = [run, ...descendants]
-  // Permanent refusals come first. Otherwise an operator could wait for a job, only to be refused again.
+  const family = findFamily(messages, run, meta.machineVersion)
+  // The reasons that go away come last. Otherwise an operator could wait for a job, only to be refused again.
   const refusal =
-    checkRetryable(messages, run) ??
-    checkNoRestartMark(messages, run) ??
-    checkEach(family, (member) => checkNoDeletedChild(messages, member)) ??
-    checkEach(descendants, (child) => checkNotShared(messages, child)) ??
-    checkEach(family, (member) => checkNotLapsed(messages, member, force)) ??
-    checkEach(descendants, checkNotActive) ??
-    checkEach(family, (member) => checkNoJob(state, member)) ??
-    checkNotCached(run, findReadableRequests(messages, family), meta.timestampMillis)
+    checkPossible(messages, family) ??
+    (force ? undefined : checkRisks(messages, family, meta.machineVersion)) ??
+    checkIdle(state, family, meta.timestampMillis)
   if (refusal !== undefined) return refusal
 
   deleteSteps(state, run)
-  for (const child of descendants) Marks.add(messages, child, { kind: "restart", owner: run }, meta)
+  for (const child of family.descendants) Marks.add(messages, child, { kind: "restart", owner: run }, meta)
+  // The operator has accepted this risk, and need not do so again after another failure.
+  for (const member of family.members) Marks.remove(messages, member, "lapsed")
   messages.reset(run.id, null, meta)
   return undefined
 }
@@ -83,7 +77,7 @@ export const replaceRun = (
   messages.open(newRun, meta)
   // The old run was the child's link to its starter. If someone else has sent the new run, the starter needs
   // another link, or the child could expire before the starter asks for it, and run a third time.
-  if (newRun.parent !== oldRun.parent) Holds.addInPlaceOf(messages, oldRun, meta)
+  if (newRun.parent !== oldRun.parent) Holds.add(messages, oldRun, meta)
 }
 
 /**
@@ -96,39 +90,89 @@ export const dropMarksIfInterrupted = (messages: Messages, request: Request): vo
   if (isInterrupted) Marks.removeRestartMarksOf(messages, request)
 }
 
-const findOwnDescendants = (messages: Messages, run: Request): ReadonlyArray<Request> => {
-  // The loop also visits the runs that it adds to the set.
-  const family = new Set([run])
-  for (const member of family) {
-    for (const child of awaitedChildrenOf(messages, member)) {
-      const namesMemberAsStarter = child.parent === member.primaryKey
-      // A child that is older than `run` was started by an expired workflow that had the same key.
-      const isNewerThanRun = child.arrival > run.arrival
-      if (namesMemberAsStarter && isNewerThanRun) family.add(child)
-    }
-  }
-  family.delete(run)
-  return Array.from(family)
-}
-
 const deleteSteps = (state: ClusterState, run: Request): void => {
   for (const request of state.messages.ofEntity(run.entityType, run.entityId))
     if (isStep(request)) deleteStep(state, run, request)
   state.messages.deleteEntity(clockType, run.entityId)
 }
 
+// --- what a restart covers ------------------------------------------------------------------------------
+
+interface Family {
+  /** The run that the operator restarts. */
+  readonly root: Request
+  /** Its own descendants. */
+  readonly descendants: ReadonlyArray<Request>
+  /** The root and its own descendants. */
+  readonly members: ReadonlyArray<Request>
+}
+
+const findFamily = (messages: Messages, root: Request, machineVersion: number): Family => {
+  // The loop also visits the runs that it adds to the set.
+  const found = new Set([root])
+  for (const member of found) {
+    for (const child of awaitedChildrenOf(messages, member)) {
+      if (child.parent !== member.primaryKey) continue
+      // Version 2 compares with the root, and so can mistake an unrelated grandchild for an own one.
+      const isOwn = machineVersion < 3 ? child.arrival > root.arrival : hasStarted(messages, member, child)
+      if (isOwn) found.add(child)
+    }
+  }
+  const members = Array.from(found)
+  return { root, descendants: members.slice(1), members }
+}
+
 /**
- * The requests to these workflows whose old results a replay could read from its runner's cache. That is all
- * of them, except for the deferred that records that compensations have run, which no workflow reads.
+ * Whether this workflow has started a child that names its key as the starter. If the child is older, it was
+ * started by an expired workflow with the same key. The exception is a child that still has its mark from an
+ * earlier restart, which has given the workflow a newer run.
  */
-const findReadableRequests = (messages: Messages, runs: ReadonlyArray<Request>): ReadonlyArray<Request> =>
-  runs.flatMap((run) => {
-    const compensationsKey = deferredKey(run, compensatingName)
-    const requests = messages.ofEntity(run.entityType, run.entityId)
-    return requests.filter(({ primaryKey }) => primaryKey !== compensationsKey)
-  })
+const hasStarted = (messages: Messages, run: Request, child: Request): boolean =>
+  child.arrival > run.arrival || Marks.has(messages, child, "restart")
 
 // --- checks, which return `undefined` if they pass ------------------------------------------------------
+
+/** The reasons for which the workflow can't be restarted at all. */
+const checkPossible = (messages: Messages, { descendants, members, root }: Family): Refusal | undefined =>
+  checkRetryable(messages, root) ??
+  checkNoRestartMark(messages, root) ??
+  checkEach(members, (member) => checkNoDeletedChild(messages, member)) ??
+  checkEach(descendants, (child) => checkNotShared(messages, child))
+
+/**
+ * The risks that an operator may accept. The root's own compensations are none, as all its steps run again.
+ */
+const checkRisks = (
+  messages: Messages,
+  { members, root }: Family,
+  machineVersion: number
+): Refusal | undefined => {
+  // Version 2 has no lapses, and restarts a child whatever has become of its starter.
+  if (machineVersion < 3) return undefined
+  return (
+    checkEach(members, (member) => checkNotLapsed(messages, member)) ??
+    CompensationNotes.checkNoNoteOfStarters(messages, root) ??
+    CompensationNotes.checkNoLostStarter(messages, root)
+  )
+}
+
+/** Nothing of the old execution may still be at work: no child, no job, and no runner's cache. */
+const checkIdle = (state: ClusterState, family: Family, nowMillis: number): Refusal | undefined => {
+  const { descendants, members, root } = family
+  const cacheable = members.flatMap((member) => cacheableRequestsOf(state.messages, member))
+  return (
+    checkEach(descendants, checkNotActive) ??
+    checkEach(members, (member) => checkNoJob(state, member)) ??
+    // Only the root's end counts, because a replaced child gets an empty cache (see `DeletedRuns.ts`).
+    checkNotCached(root, cacheable, nowMillis)
+  )
+}
+
+/** All requests to a workflow, except for its compensation note, which no replay reads. */
+const cacheableRequestsOf = (messages: Messages, run: Request): ReadonlyArray<Request> => {
+  const note = CompensationNotes.noteOf(messages, run)
+  return messages.ofEntity(run.entityType, run.entityId).filter((request) => request !== note)
+}
 
 const useAnotherKey = "Start a new workflow with another idempotency key instead"
 
@@ -158,7 +202,7 @@ const checkNotShared = (messages: Messages, child: Request): Refusal | undefined
 const checkNotActive = (child: Request): Refusal | undefined =>
   isActive(child) ? `its child ${describe(child)}. Interrupt the child first` : undefined
 
-/** The new execution would take the result of a job that the old one has queued for its own. */
+/** If an old job finished after the restart, the new execution would mistake that result for its own. */
 const checkNoJob = ({ queues }: ClusterState, run: Request): Refusal | undefined =>
   queues.hasJobsOf(run.id)
     ? `a job of ${nameOf(run)} is still in its queue. Let a worker finish it first`

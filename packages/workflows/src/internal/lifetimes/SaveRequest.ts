@@ -3,6 +3,9 @@
  * the request is a duplicate, it returns the id and the last reply of the original instead. The command also
  * deletes expired requests, and the versions differ in which workflows they keep. A run is the stored request
  * that executes a workflow (see `Lifetimes.ts`).
+ *
+ * Unlike other commands, this one changes the state even if it refuses the request: expiry and the upgrade
+ * come first, so that a full storage still frees space.
  */
 import type { ApplyMeta } from "@effect-raft/core/StateMachine"
 import * as Schema from "effect/Schema"
@@ -16,7 +19,7 @@ import {
   runKey
 } from "../machine/Message.ts"
 import { IdTaken, MessagesFull } from "../machine/MessageError.ts"
-import { type Expiry, type Messages, pastRetention } from "../machine/Messages.ts"
+import { type Expiry, type Limits, type Messages, pastRetention } from "../machine/Messages.ts"
 import * as Deletions from "./Deletions.ts"
 import * as EarlierRules from "./EarlierRules.ts"
 import * as ExpiryOfVersion2 from "./ExpiryOfVersion2.ts"
@@ -45,6 +48,8 @@ type Result =
   | { readonly state: ClusterState; readonly success: typeof schemas.success.Type }
   | { readonly error: typeof schemas.error.Type }
 
+const limitsOf = ({ keepFinishedMillis, maxBytes }: Payload): Limits => ({ keepFinishedMillis, maxBytes })
+
 export const ofVersion0 = {
   ...schemas,
   apply: (state: ClusterState, payload: Payload, meta: ApplyMeta): Result =>
@@ -62,7 +67,7 @@ export const ofVersion1 = {
 export const ofVersion2 = {
   ...schemas,
   apply: (state: ClusterState, payload: Payload, meta: ApplyMeta): Result => {
-    const context = { state, limits: payload, now: meta }
+    const context = { state, limits: limitsOf(payload), now: meta }
     Upgrade.advance(state, meta)
     ExpiryOfVersion2.deleteExpiredHolders(context)
     return saveOrAnswer(state, payload, meta, ExpiryOfVersion2.expiry(context))
@@ -72,10 +77,11 @@ export const ofVersion2 = {
 export const ofVersion3 = {
   ...schemas,
   apply: (state: ClusterState, payload: Payload, meta: ApplyMeta): Result => {
+    const limits = limitsOf(payload)
     Upgrade.advance(state, meta)
-    Lapses.lapseOldHolds(state.messages, payload, meta)
+    Lapses.lapseOldHolds(state.messages, limits, meta)
     dropMarksLeftByVersion2(state.messages, payload.request)
-    return saveOrAnswer(state, payload, meta, Lifetimes.expiry({ state, limits: payload, now: meta }))
+    return saveOrAnswer(state, payload, meta, Lifetimes.expiry({ state, limits, now: meta }))
   }
 }
 
@@ -97,10 +103,7 @@ const dropMarksLeftByVersion2 = (messages: Messages, request: NewRequest): void 
 const saveOrAnswer = (state: ClusterState, payload: Payload, meta: ApplyMeta, expiry: Expiry): Result => {
   const { messages } = state
   const { request } = payload
-  // If the request is for a workflow that has expired, delete that first. Otherwise a result that comes early
-  // for the next workflow with that key would go to the old one.
-  const storedRun = targetRunOf(messages, request)
-  if (storedRun !== undefined) messages.deleteIfExpired(storedRun, pastRetention(payload, meta), expiry)
+  deleteExpiredTarget(messages, payload, meta, expiry)
 
   const tombstone = Deletions.findTombstone(messages, request)
   if (tombstone !== undefined) return { state, success: Deletions.answer(messages, request, tombstone, meta) }
@@ -118,6 +121,15 @@ const saveOrAnswer = (state: ClusterState, payload: Payload, meta: ApplyMeta, ex
   })
 }
 
+/**
+ * Deletes the workflow that the request is addressed to, if that has expired. Otherwise a result that comes
+ * early for the next workflow with that key would go to the old one.
+ */
+const deleteExpiredTarget = (messages: Messages, payload: Payload, now: ApplyMeta, expiry: Expiry): void => {
+  const run = targetRunOf(messages, payload.request)
+  if (run !== undefined) messages.deleteIfExpired(run, pastRetention(limitsOf(payload), now), expiry)
+}
+
 /** Saves the request. If it is a duplicate, `onDuplicate` gets the original. */
 const save = (
   state: ClusterState,
@@ -126,7 +138,7 @@ const save = (
   expiry: Expiry,
   onDuplicate?: (original: Request) => void
 ): Result => {
-  const original = state.messages.save(payload.request, payload, meta, expiry)
+  const original = state.messages.save(payload.request, limitsOf(payload), meta, expiry)
   if (original instanceof MessagesFull || original instanceof IdTaken) return { error: original }
   state.maxBytes = payload.maxBytes
   if (original === undefined) return { state, success: null }
