@@ -69,6 +69,14 @@ export const holdConnection =
       return yield* Effect.forever(reader.pull)
     }).pipe(Effect.scoped, Effect.flip, Effect.map(outcomeOf))
 
+/**
+ * How many more probes a runner gets after it has left the list. A runner that shuts down leaves the list and
+ * closes its connections before it has stopped its work, so it can still be killed with its locks held. One
+ * probe then sees that kill, and the next one the refusal. The third is spare, for a connection that the
+ * dying process still accepts. Without a limit, we would watch forever whatever listens there next.
+ */
+const maxProbesSinceLeaving = 3
+
 /** Watches all registered runners with `probe`, each in a fiber of its own, until the layer is closed. */
 export const layer = (probe: Probe): Layer.Layer<never, never, ClusterMachine> =>
   Layer.effectDiscard(
@@ -102,19 +110,16 @@ export const layer = (probe: Probe): Layer.Layer<never, never, ClusterMachine> =
         // A refusal counts only after a connection has been open. An address that has never answered may lead
         // somewhere else from this host, as "localhost" does, while the runner is alive.
         let hasConnected = false
-        let isLastProbe = false
-        while (true) {
+        let probesSinceLeaving = 0
+        while (probesSinceLeaving < maxProbesSinceLeaving) {
+          probesSinceLeaving = registered.has(process) ? 0 : probesSinceLeaving + 1
           const outcome = yield* probe({ address, process })
           const isDead = outcome === "dead" || (outcome === "refused" && hasConnected)
           if (isDead) return yield* release(address, process)
-          if (isLastProbe) return
           if (outcome === "broken") hasConnected = true
           // A broken connection is the first sign of an exit, so the probe that can confirm it follows
           // quickly.
           yield* Effect.sleep(outcome === "broken" ? "10 millis" : "1 second")
-          // A runner that has left the list gets one more probe. A runner that shuts down leaves the list
-          // before it stops its work, so it may have been killed since then, with its locks still held.
-          isLastProbe = !registered.has(process)
         }
       })
 
