@@ -4,6 +4,8 @@
  * at which other runners reach it. The state machine is in memory, and the ports are real.
  */
 import { assert, it } from "@effect/vitest"
+import { EntityId } from "effect/cluster/EntityId"
+import { Sharding } from "effect/cluster/Sharding"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
@@ -43,6 +45,17 @@ it.effect.each([
     const error = yield* failureOf({ runner: false, ...(options as object) })
     assert.strictEqual(error._tag, "InvalidOptions")
     assert.include(error.message, message)
+  })
+)
+
+it.effect("a setting of sharding that is undefined keeps its default", () =>
+  Effect.gen(function* () {
+    const shardWith = (sharding: object) =>
+      Effect.provide(
+        Sharding.useSync(({ getShardId }) => getShardId(EntityId.make("ann"), "default").id),
+        Layer.provide(RaftRunner.layer({ runner: false, sharding }), ClusterMachine.layerMemory)
+      )
+    assert.strictEqual(yield* shardWith({ shardsPerGroup: undefined }), yield* shardWith({}))
   })
 )
 
