@@ -1,6 +1,7 @@
 /** `Step.wait` and `Step.signal`: only the time at which the log got a value decides whether it counts. */
 import { RaftError } from "@effect-raft/core"
 import { assert } from "@effect/vitest"
+import * as Clock from "effect/Clock"
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
@@ -90,6 +91,34 @@ for (const timeout of ["1 hour", 0, "-1 second"] as const) {
     yield* pass("1 second")
     assert.strictEqual(yield* world.result, "first")
   })
+}
+
+for (const { result, sentAfter } of [
+  { sentAfter: "4 seconds", result: "yes" },
+  { sentAfter: "6 seconds", result: "expired" }
+] as const) {
+  stepTest(
+    `if a slow clock has started a wait of 5 seconds, a value after ${sentAfter} gives ${result}`,
+    function* (world) {
+      // The workflow's clock is two seconds slow until the wait has begun, so its timer is due that much too
+      // early.
+      let lagMillis = 2000
+      const clock = yield* Clock.Clock
+      const currentTimeMillisUnsafe = () => clock.currentTimeMillisUnsafe() - lagMillis
+      const slowClock: Clock.Clock = Object.assign(Object.create(clock) as Clock.Clock, {
+        currentTimeMillisUnsafe,
+        currentTimeMillis: Effect.sync(currentTimeMillisUnsafe)
+      })
+      yield* pass("2 seconds")
+      yield* world.start(Effect.provideService(wait("5 seconds"), Clock.Clock, slowClock))
+      yield* pass("100 millis")
+      lagMillis = 0
+      yield* pass(sentAfter)
+      yield* approve(world)
+      yield* pass("4 seconds")
+      assert.strictEqual(yield* world.result, result)
+    }
+  )
 }
 
 stepTest("a wait with a negative timeout and no value expires at once", function* (world) {

@@ -1,10 +1,16 @@
 /**
  * Waits for a deferred until a deadline, for `Step.wait`.
  *
- * The wait is a saved race between the deferred and a durable timer, but the winner only wakes the workflow.
- * After a pause or a restore, both may be there, in either order. So the log decides: a value is _in time_ if
- * the log got it no later than the timeout after it got the timer. Both times are the log's own, so the
- * runner's clock plays no part in that comparison.
+ * The wait starts a durable timer. All times in this rule are the log's, and not a runner's:
+ *
+ * ```text
+ * deadline           = the time when the timer was saved + the timeout
+ * a value is in time = the time when the value was saved <= deadline
+ * ```
+ *
+ * The deferred and the timer race in `DurableDeferred.raceAll`, which saves the wait's result for replays.
+ * The winner only wakes the workflow, and both branches then apply the same rule. After a pause or a restore,
+ * both may be ready, so the winner says nothing about which came first.
  */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
@@ -12,12 +18,15 @@ import * as Schema from "effect/Schema"
 import * as Activity from "effect/workflow/Activity"
 import * as DurableClock from "effect/workflow/DurableClock"
 import * as DurableDeferred from "effect/workflow/DurableDeferred"
+import * as Workflow from "effect/workflow/Workflow"
+import { WorkflowInstance } from "effect/workflow/WorkflowEngine"
 import * as StepOptions from "./StepOptions.ts"
 import { currentSurroundings, type StepRunner } from "./StepRunner.ts"
 
-interface Deadline {
-  /** The name of the timer, and of the race. */
-  readonly name: string
+interface Wait {
+  readonly runner: StepRunner
+  /** The name of the first timer, and of the race. */
+  readonly timerName: string
   readonly timeoutMillis: number
 }
 
@@ -25,53 +34,83 @@ export const wait = Effect.fnUntraced(function* <S extends Schema.Top, E extends
   deferred: DurableDeferred.DurableDeferred<S, E>,
   options: unknown
 ) {
-  const { name, timeoutMillis } = StepOptions.resolveWait(deferred.name, options)
+  const { name, timeoutMillis: givenMillis } = StepOptions.resolveWait(deferred.name, options)
   const { runner } = yield* currentSurroundings
-  const deadline = yield* saveDeadline(name, timeoutMillis)
+  const timeoutMillis = yield* saveTimeout(name, givenMillis)
+  const thisWait: Wait = { runner, timerName: `deadline of ${name}`, timeoutMillis }
 
-  const valueIfInTime = Effect.when(
-    DurableDeferred.await(deferred),
-    isInTime(runner, deferred.name, deadline)
-  )
-  const awaitValue = Effect.exit(DurableDeferred.await(deferred))
-  // The threshold makes even a short sleep a durable timer.
-  const awaitTimer = DurableClock.sleep({
-    name: deadline.name,
-    duration: deadline.timeoutMillis,
-    inMemoryThreshold: 0
+  // A late error must not fail the wait, so this ignores how the deferred has ended.
+  const awaitCompletion = Effect.asVoid(Effect.exit(DurableDeferred.await(deferred)))
+  const decide = Effect.gen(function* () {
+    if (!(yield* isInTime(thisWait, deferred.name))) return Option.none()
+    // The deferred is complete, so this only reads its value or error.
+    return Option.some(yield* DurableDeferred.await(deferred))
   })
-  // The race saves the value or the error itself. An operator's retry deletes a deferred that has failed, and
-  // then deletes the race too, so the deadline also applies to the next value.
+
+  // `decide` is inside the race, so that the deferred's error fails the race too. An operator's retry deletes
+  // what has failed, so it then repeats the whole wait, and the deadline also applies to the next value.
   const race = DurableDeferred.raceAll({
-    name: deadline.name,
+    name: thisWait.timerName,
     success: Schema.Option(deferred.successSchema),
     error: deferred.errorSchema,
-    effects: [Effect.andThen(awaitValue, valueIfInTime), Effect.andThen(awaitTimer, valueIfInTime)]
+    effects: [Effect.andThen(awaitCompletion, decide), Effect.andThen(awaitDeadline(thisWait), decide)]
   })
-  // A race that fails has the failures of both branches, which would show the deferred's error twice.
-  return yield* Effect.catch(race, (firstError) => Effect.fail(firstError))
+  return yield* keepFirstError(race)
 })
 
 /**
- * Returns the deadline with which the wait has first begun. A replay may pass another timeout, because it is
- * computed from the time or a release has changed it, but the timer stays as it was saved.
+ * Saves the timeout when the wait begins, and returns the saved one in each replay. A replay may be given
+ * another timeout, because the workflow computes it from the time, or a release has changed it.
  */
-const saveDeadline = Effect.fnUntraced(function* (waitName: string, givenMillis: number) {
-  const timeoutMillis = yield* Activity.make({
+const saveTimeout = (waitName: string, givenMillis: number) =>
+  Activity.make({
     name: `timeout of ${waitName}`,
     success: Schema.Int,
     // A sleep of zero would save no timer.
     execute: Effect.succeed(Math.max(givenMillis, 1))
   })
-  const deadline: Deadline = { name: `deadline of ${waitName}`, timeoutMillis }
-  return deadline
-})
 
-const isInTime = Effect.fnUntraced(function* (runner: StepRunner, deferredName: string, deadline: Deadline) {
+/** Whether the deferred is complete, and was completed by the deadline. */
+const isInTime = Effect.fnUntraced(function* (
+  { runner, timeoutMillis, timerName }: Wait,
+  deferredName: string
+) {
   const valueMillis = yield* runner.deferredSavedMillis(deferredName)
   if (Option.isNone(valueMillis)) return false
-  const startMillis = yield* runner.timerSavedMillis(deadline.name)
-  // The value was there before the timer is even saved.
+  const startMillis = yield* runner.timerSavedMillis(timerName)
+  // A value from before the wait can get here while the other branch is still saving the timer. A saved timer
+  // is deleted only when the workflow ends or starts over, so a missing one means that the value came first.
   if (Option.isNone(startMillis)) return true
-  return valueMillis.value <= startMillis.value + deadline.timeoutMillis
+  return valueMillis.value <= startMillis.value + timeoutMillis
 })
+
+/**
+ * Sleeps until the log's time has reached the deadline. Effect sets and fires a timer by the runners' clocks.
+ * If the clock that has set it was two minutes slow, it can fire two minutes early, and the wait would miss a
+ * value that is still in time. So a further timer covers whatever is left.
+ */
+const awaitDeadline = Effect.fnUntraced(function* ({ runner, timeoutMillis, timerName }: Wait) {
+  let firedMillis = yield* runTimer(runner, timerName, timeoutMillis)
+  const deadlineMillis = (yield* expectSaved(runner.timerSavedMillis(timerName))) + timeoutMillis
+  for (let part = 2; firedMillis < deadlineMillis; part++) {
+    firedMillis = yield* runTimer(runner, `${timerName}, part ${part}`, deadlineMillis - firedMillis)
+  }
+})
+
+/** Sleeps on a durable timer, and returns the log's time when it fired, which is the same in each replay. */
+const runTimer = Effect.fnUntraced(function* (runner: StepRunner, name: string, duration: number) {
+  // The threshold makes even a short sleep a durable timer.
+  yield* DurableClock.sleep({ name, duration, inMemoryThreshold: 0 })
+  const { deferred: fired } = DurableClock.make({ name, duration })
+  return yield* expectSaved(runner.deferredSavedMillis(fired.name))
+})
+
+/** The times of a timer that has fired are missing only if the workflow was deleted, which stops it here. */
+const expectSaved = Effect.fnUntraced(function* <R>(lookUp: Effect.Effect<Option.Option<number>, never, R>) {
+  const millis = yield* lookUp
+  return Option.isSome(millis) ? millis.value : yield* Workflow.suspend(yield* WorkflowInstance)
+})
+
+/** A race that fails has the errors of both branches, so an operator would see the deferred's error twice. */
+const keepFirstError = <A, E, R>(race: Effect.Effect<A, E, R>): Effect.Effect<A, E, R> =>
+  Effect.catch(race, (firstError) => Effect.fail(firstError))
