@@ -70,6 +70,17 @@ stepTest("a RetryAfter uses up no attempt, until its waits would exceed ten minu
   assert.strictEqual(yield* world.state, "failed")
 })
 
+for (const { after, backoff, problem } of [
+  { problem: "of zero", after: 0, backoff: "1 second" },
+  { problem: "whose backoff exceeds ten minutes", after: "1 second", backoff: "15 minutes" }
+] as const) {
+  stepTest(`a RetryAfter ${problem} counts as a failed attempt, as in a job`, function* (world) {
+    yield* world.start(Step.make("pay", Effect.fail(new RetryAfter({ message: "busy", after })), { backoff }))
+    yield* pass("100 millis")
+    assert.match(world.logs.linesAt("Warn")[0]!, /^Attempt 1 of the step "pay" .* failed; retrying/)
+  })
+}
+
 stepTest("after the last attempt, the workflow undoes nothing, and a retry continues it", function* (world) {
   const provider = makeFlakyProvider(world, "charge")
   const pay = Step.make("pay", provider.call, { maxAttempts: 2 })

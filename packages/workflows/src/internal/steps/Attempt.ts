@@ -41,23 +41,24 @@ export const run = Effect.fnUntraced(function* <A, E, R>(
   const instance = yield* WorkflowInstance
   const exit = yield* Effect.exit(Effect.timeoutOption(Effect.scoped(step.execute), timeoutMillis))
   if (Exit.isSuccess(exit)) {
-    return Option.isSome(exit.value)
-      ? { _tag: "Result", exit: Exit.succeed(exit.value.value) }
-      : { _tag: "Failure", error: new Cause.TimeoutError(`it timed out after ${timeoutMillis / 1000} s`) }
+    const valueInTime = exit.value
+    if (Option.isSome(valueInTime)) return { _tag: "Result", exit: Exit.succeed(valueInTime.value) }
+    return { _tag: "Failure", error: new Cause.TimeoutError(`it timed out after ${timeoutMillis / 1000} s`) }
   }
 
   // Code that suspends the step, as a wait for a deferred does, ends with an interruption. That is not a
   // failed attempt.
   if (instance.suspended) return yield* Effect.interrupt
 
-  // These two come first, because a wide Schema of declared errors could match them too.
+  // `PermanentFailure` and `RetryAfter` come before the declared errors, whose Schema may match them too.
   const error = Cause.squash(exit.cause)
   if (error instanceof PermanentFailure) return { _tag: "Failure", error, isPermanent: true }
   if (error instanceof RetryAfter)
     return { _tag: "Failure", error, afterMillis: JobPolicy.toAfterMillis(error.after) }
 
-  const isOnlyError = Cause.hasFails(exit.cause) && !Cause.hasDies(exit.cause)
-  if (isOnlyError && step.isDeclared(error)) return { _tag: "Result", exit: Exit.fail(error) }
+  // A declared error is not a result if it was thrown, or comes with a defect, such as a finalizer's.
+  const isCleanFailure = Cause.hasFails(exit.cause) && !Cause.hasDies(exit.cause)
+  if (isCleanFailure && step.isDeclared(error)) return { _tag: "Result", exit: Exit.fail(error) }
 
   reportDefects(yield* OnDefect, `The step "${step.name}" of ${instance.workflow._tag}`, exit.cause)
   return { _tag: "Failure", error }

@@ -2,35 +2,36 @@
  * Attempts a step until it has a result, or until its kind (`Kinds.ts`) lets it stop. All attempts run inside
  * one activity, so nothing but the result is saved, and another runner begins again with the first attempt.
  *
- * A step stops for an interrupt or a deletion by suspending itself. Effect then ends the workflow.
+ * A step stops for an interrupt or a deletion by _suspending_: it ends without a result, and Effect decides
+ * what becomes of the workflow. The step's caller is the workflow's fiber that waits for it
+ * (`StepCaller.ts`).
  */
 import { ErrorText } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
-import type { Scope } from "effect/Scope"
-import * as Activity from "effect/workflow/Activity"
+import * as Exit from "effect/Exit"
+import * as Scope from "effect/Scope"
 import * as Workflow from "effect/workflow/Workflow"
 import { WorkflowInstance } from "effect/workflow/WorkflowEngine"
-import { awaitInterrupt } from "../workflows/DeletedRuns.ts"
-import { isEnding, suspendAsFailed } from "../workflows/Execution.ts"
+import { abandonCaller } from "../storage/Abandonment.ts"
+// That file sees each request to a workflow, including its interrupt.
+import { awaitInterrupt as awaitWorkflowInterrupt } from "../workflows/DeletedRuns.ts"
+import { type Execution, isEnding, suspendAsFailed } from "../workflows/Execution.ts"
 import * as Attempt from "./Attempt.ts"
 import { mayGiveUp } from "./Kinds.ts"
 import * as Retries from "./Retries.ts"
-import { CallerInterrupted } from "./StepEngine.ts"
-import type { StepRunner, Surroundings } from "./StepRunner.ts"
+import { CallerInterrupted } from "./StepCaller.ts"
+import { activityNamed, type StepRunner, type Surroundings } from "./StepRunner.ts"
 
 export const run = Effect.fnUntraced(function* <A, E, R>(
   step: Attempt.Step<A, E, R>,
   surroundings: Surroundings
-): Effect.fn.Return<A, E, Exclude<R, Scope> | WorkflowInstance> {
+): Effect.fn.Return<A, E, Exclude<R, Scope.Scope> | WorkflowInstance> {
   const { execution, runner } = surroundings
   const planRetry = Retries.makePlanner(step.policy)
-  // A compensation runs because of an interrupt, so that interrupt must not stop it.
-  const stopsForInterrupt = mayGiveUp(step.kind) && !isEnding(execution)
-  const isAbortable = stopsForInterrupt && step.kind === "Abortable"
-  const attempt = isAbortable ? unlessInterrupted(Attempt.run(step)) : Attempt.run(step)
+  const attempt = Attempt.run(step)
 
   while (true) {
-    const outcome = yield* attempt
+    const outcome = yield* step.kind === "Abortable" ? unlessInterrupted(attempt, execution) : attempt
     if (outcome._tag === "Result") return yield* outcome.exit
 
     const { error } = outcome
@@ -39,42 +40,58 @@ export const run = Effect.fnUntraced(function* <A, E, R>(
       if (mayGiveUp(step.kind)) return yield* Effect.die(error)
       if (yield* canWaitForOperator(surroundings)) {
         const reason = `attempt ${retry.attempt} of the step "${step.name}" was its last, and failed`
-        return yield* suspendAsFailed(execution, `${reason}: ${ErrorText.describeError(error)}`)
+        return yield* waitForOperator(execution, `${reason}: ${ErrorText.describeError(error)}`)
       }
+      // The step may neither be given up nor wait for an operator, so it goes on beyond its last attempt.
     }
     yield* logRetry(runner, step.name, retry, error)
 
     const pause = Effect.andThen(Effect.sleep(retry.waitMillis), stopIfDeleted(runner, step.name))
-    yield* stopsForInterrupt ? unlessInterrupted(pause) : pause
+    yield* mayGiveUp(step.kind) ? unlessInterrupted(pause, execution) : pause
   }
 })
 
-/**
- * Whether the workflow can wait for an operator's retry. If it is ending, or has an interrupt, or the step's
- * caller was interrupted, then it would end instead, and leave the step behind.
- */
+/** A workflow can't wait for an operator's retry if it would end instead, and leave the step behind. */
 const canWaitForOperator = Effect.fnUntraced(function* ({ execution, runner }: Surroundings) {
-  if (isEnding(execution)) return false
-  const hasInterrupt = yield* runner.hasInterrupt
+  if (isEnding(execution) || (yield* runner.hasInterrupt)) return false
   const callerInterrupted = yield* CallerInterrupted
-  return !hasInterrupt && !callerInterrupted.isOpen()
+  // A signal for another branch interrupts the caller too, but only to suspend the workflow and replay it.
+  const goesOnWithoutStep = callerInterrupted.isOpen() && !execution.instance.suspended
+  return !goesOnWithoutStep
+})
+
+/**
+ * Suspends the workflow as failed. An interrupt can still arrive before the workflow has suspended, and
+ * Effect would apply it at once, without this step's result. The newest finalizer runs first, so ours then
+ * abandons the execution before any compensation. Effect replays it, and `StepEngine.ts` finishes the step.
+ */
+const waitForOperator = Effect.fnUntraced(function* (execution: Execution, reason: string) {
+  const { instance } = execution
+  yield* Scope.addFinalizerExit(instance.scope, (exit) =>
+    Exit.isFailure(exit) && instance.interrupted ? abandonCaller : Effect.void
+  )
+  return yield* suspendAsFailed(execution, reason)
 })
 
 const suspendStep: Effect.Effect<never, never, WorkflowInstance> = WorkflowInstance.use(Workflow.suspend)
 
 /** Cuts the effect off, and suspends the step, when the workflow or the step's caller is interrupted. */
 const unlessInterrupted = <A, R>(
-  effect: Effect.Effect<A, never, R>
+  effect: Effect.Effect<A, never, R>,
+  execution: Execution
 ): Effect.Effect<A, never, R | WorkflowInstance> => {
   const awaitCallerInterrupt = CallerInterrupted.use((latch) => latch.await)
-  const awaitEither = Effect.raceFirst(awaitInterrupt, awaitCallerInterrupt)
+  // A compensation may run because of the workflow's interrupt, so that interrupt must not stop it.
+  const awaitInterrupt = isEnding(execution)
+    ? awaitCallerInterrupt
+    : Effect.raceFirst(awaitWorkflowInterrupt, awaitCallerInterrupt)
   // The interrupt is the first branch, so that the effect does not begin if the interrupt is already there.
-  return Effect.raceFirst(Effect.andThen(awaitEither, suspendStep), effect)
+  return Effect.raceFirst(Effect.andThen(awaitInterrupt, suspendStep), effect)
 }
 
 /** Nothing tells a runner that an operator has deleted a workflow, so the step asks before each retry. */
 const stopIfDeleted = Effect.fnUntraced(function* (runner: StepRunner, name: string) {
-  const isStored = yield* runner.hasActivity(name, yield* Activity.CurrentAttempt)
+  const isStored = yield* runner.hasActivity(yield* activityNamed(name))
   if (!isStored) return yield* suspendStep
 })
 

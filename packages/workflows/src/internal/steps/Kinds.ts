@@ -13,4 +13,9 @@
 
 export type Kind = "Abortable" | "Undoable" | "MustFinish"
 
+export const toKind = (options: { readonly isAbortable: boolean; readonly hasUndo: boolean }): Kind => {
+  if (options.isAbortable) return "Abortable"
+  return options.hasUndo ? "Undoable" : "MustFinish"
+}
+
 export const mayGiveUp = (kind: Kind): boolean => kind !== "MustFinish"

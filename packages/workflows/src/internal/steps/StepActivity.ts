@@ -1,6 +1,12 @@
 /**
  * Runs a step in its workflow, for `Step.make`. A _step_ is one activity whose code is a loop of attempts
- * (`AttemptLoop.ts`). This file chooses the step's kind (`Kinds.ts`), and arranges its undo.
+ * (`AttemptLoop.ts`). This file chooses the step's kind (`Kinds.ts`), and registers its undo.
+ *
+ * An undo runs when the workflow ends, in two cases:
+ *
+ * - The workflow has failed, or was interrupted.
+ * - The workflow has succeeded, but the step has no result (a value or a declared error). For example, the
+ *   step has died after its last attempt, and the workflow has caught that.
  */
 import { ErrorText } from "@effect-raft/core/unstable"
 import * as Context from "effect/Context"
@@ -12,10 +18,10 @@ import * as Workflow from "effect/workflow/Workflow"
 import { WorkflowInstance } from "effect/workflow/WorkflowEngine"
 import { type Execution, isEnding, suspendAsFailed } from "../workflows/Execution.ts"
 import * as AttemptLoop from "./AttemptLoop.ts"
-import type { Kind } from "./Kinds.ts"
+import { type Kind, mayGiveUp, toKind } from "./Kinds.ts"
 import { StepKind } from "./StepEngine.ts"
 import type { Policy } from "./StepOptions.ts"
-import { currentSurroundings, type Surroundings } from "./StepRunner.ts"
+import { activityNamed, currentSurroundings, type Surroundings } from "./StepRunner.ts"
 
 /** What the activity of a step, or of an undo, is made of. */
 interface Work<R> {
@@ -34,48 +40,68 @@ export interface Definition<R> extends Work<R> {
 
 export const run = Effect.fnUntraced(function* <R>(step: Definition<R>) {
   const surroundings = yield* currentSurroundings
-  const { abortable = false, undo } = step
-  // Nothing undoes a compensation. The workflow's scope is closed, so it would run a new finalizer at once.
-  if (undo !== undefined && !isEnding(surroundings.execution))
-    return yield* runWithUndo(step, abortable ? "Abortable" : "Undoable", undo, surroundings)
-  if (abortable) return yield* toActivity(step, "Abortable", surroundings)
-  return yield* runToResult(step, surroundings)
+  // A step inside a compensation runs as if it had no `undo`, so it must finish unless it is abortable. The
+  // workflow's scope is closed by then, and would run the undo at once, before the step.
+  const undo = isEnding(surroundings.execution) ? undefined : step.undo
+  const kind = toKind({ isAbortable: step.abortable === true, hasUndo: undo !== undefined })
+  const activity = toActivity(step, kind, surroundings)
+
+  if (undo !== undefined) return yield* runWithUndo(activity, toUndoWork(step, undo), surroundings)
+  if (mayGiveUp(kind)) return yield* activity
+  return yield* Effect.tapDefect(activity, (defect) =>
+    blockWorkflow(step.name, defect, surroundings.execution)
+  )
 })
 
-/**
- * Runs a step that is undone when the workflow ends, unless the workflow has got its result and succeeds. The
- * undo is registered first, because a step without a result may still have done its work.
- */
+const toUndoWork = <R>({ name, policy }: Work<R>, undo: Effect.Effect<unknown, unknown, R>): Work<R> => ({
+  name: `undo ${name}`,
+  execute: undo,
+  policy
+})
+
+/** Registers the undo before the step begins, because a step without a result may have done its work. */
 const runWithUndo = Effect.fnUntraced(function* <R>(
-  step: Work<R>,
-  kind: Kind,
-  undo: Effect.Effect<unknown, unknown, R>,
+  step: ReturnType<typeof toActivity<R>>,
+  undo: Work<R>,
   surroundings: Surroundings
 ) {
-  const { execution } = surroundings
-  const { name, policy } = step
-  const undoStep = toActivity({ name: `undo ${name}`, execute: undo, policy }, "MustFinish", surroundings)
-  yield* reportIfNested(name, execution)
+  const { execution, runner } = surroundings
+  const stepId = yield* activityNamed(step.name)
+  yield* reportIfNested(step.name, execution)
 
-  let hasResult = false
-  yield* Workflow.addFinalizer((workflowExit) => {
-    // Effect also runs the finalizers of the earlier passes through the workflow's function, which have
-    // suspended. It gives them a successful exit, whatever becomes of the workflow.
-    const wasGivenUp = !hasResult && !execution.instance.suspended
-    return Exit.isFailure(workflowExit) || wasGivenUp ? Effect.orDie(undoStep) : Effect.void
+  /** Set when the step returns a value or a declared error. That spares `needsUndo` a lookup. */
+  let hasReturned = false
+  const noteReturn = Effect.sync(() => {
+    hasReturned = true
   })
-  const noteResult = Effect.sync(() => {
-    hasResult = true
+
+  const needsUndo = Effect.fnUntraced(function* (workflowExit: Exit.Exit<unknown, unknown>) {
+    if (Exit.isFailure(workflowExit)) return true
+    if (hasReturned || wasReplayed(execution)) return false
+    // If another branch has failed, the step may have saved a result that it could no longer return. Whether
+    // it returns can differ in each replay, so what is saved decides.
+    return !(yield* runner.hasResult(stepId))
   })
-  return yield* toActivity(step, kind, surroundings).pipe(
-    Effect.tap(noteResult),
-    Effect.tapError(() => noteResult)
+
+  const runUndo = Effect.orDie(toActivity(undo, "MustFinish", surroundings))
+  yield* Workflow.addFinalizer((workflowExit) => Effect.asVoid(Effect.when(runUndo, needsUndo(workflowExit))))
+  return yield* step.pipe(
+    Effect.tap(noteReturn),
+    Effect.tapError(() => noteReturn)
   )
 })
 
 /**
- * An undo is registered again by each replay. But a replay skips the code of a step or a saved race that has
- * its result, and so would lose an undo in there. Such code has a `WorkflowInstance` of its own.
+ * In a finalizer, whether a later execution (pass through the workflow's function) has replaced this one.
+ * Each execution but the last has ended by suspending, and keeps that flag. Effect runs their finalizers too,
+ * always with a successful exit. They must undo nothing, because only the last one knows the real outcome.
+ */
+const wasReplayed = (execution: Execution): boolean => execution.instance.suspended
+
+/**
+ * Each replay must register an undo again. But it skips the code inside a step or a `DurableDeferred.raceAll`
+ * that already has a result, and so would lose an undo in there. Effect gives such code a `WorkflowInstance`
+ * of its own, by which we recognize it.
  */
 const reportIfNested = Effect.fnUntraced(function* (name: string, execution: Execution) {
   const instance = yield* WorkflowInstance
@@ -87,15 +113,16 @@ const reportIfNested = Effect.fnUntraced(function* (name: string, execution: Exe
 })
 
 /**
- * Runs a step that must finish. Its attempts never die, but its activity does if the result can't be encoded
- * or is too large. The work is done by then, so the workflow must not fail and undo the other steps.
+ * Makes the workflow wait for an operator, because a step that must finish has died. Its attempts never die,
+ * but its activity does if the result can't be encoded or is too large. The work is done by then, so the
+ * workflow must not fail and undo the other steps. A workflow that is ending can't wait, and gets the
+ * defect.
  */
-const runToResult = <R>(step: Work<R>, surroundings: Surroundings) =>
-  Effect.tapDefect(toActivity(step, "MustFinish", surroundings), (defect) => {
-    const { execution } = surroundings
-    const reason = `the step "${step.name}" has run, but has no result: ${ErrorText.describeError(defect)}`
-    return isEnding(execution) ? Effect.void : suspendAsFailed(execution, reason)
-  })
+const blockWorkflow = (name: string, defect: unknown, execution: Execution): Effect.Effect<void> => {
+  if (isEnding(execution)) return Effect.void
+  const reason = `the step "${name}" has run, but has no result: ${ErrorText.describeError(defect)}`
+  return suspendAsFailed(execution, reason)
+}
 
 const toActivity = <R>(work: Work<R>, kind: Kind, surroundings: Surroundings) => {
   const { error = Schema.Never, name, policy, success } = work

@@ -19,10 +19,10 @@ export interface Options<Success extends Schema.Top, Error extends Schema.Top, U
    */
   readonly error?: Error | undefined
   /**
-   * Undoes the step when the workflow fails, is interrupted, or ends without the step's result. **It must
-   * also be right if the step has done nothing, or only a part of its work.** It runs as the step "undo
-   * NAME", with this step's `backoff` and `timeout`. Don't use it inside another step or
-   * `DurableDeferred.raceAll`, where a replay would lose it.
+   * Undoes the step when the workflow fails or is interrupted, or succeeds although this step has no result.
+   * **It must also be right if the step has done nothing, or only a part of its work.** It runs as the step
+   * "undo NAME", with this step's `backoff` and `timeout`. Don't use it inside another step or
+   * `DurableDeferred.raceAll`, where a replay would lose it. Inside a compensation, it is ignored.
    *
    * An undo is attempted until it succeeds, even after a `PermanentFailure`, and the workflow can't end
    * before that. From `maxAttempts` on, its failures are logged as errors.

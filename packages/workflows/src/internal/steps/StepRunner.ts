@@ -10,24 +10,38 @@ import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Schedule from "effect/Schedule"
+import * as Activity from "effect/workflow/Activity"
 import { WorkflowInstance } from "effect/workflow/WorkflowEngine"
 import { ClusterMachine } from "../../ClusterMachine.ts"
 import type { Request } from "../machine/Message.ts"
 import { LocalRunner } from "../storage/LocalRunner.ts"
 import { CurrentExecution, type Execution } from "../workflows/Execution.ts"
+import { hasDefect, outcomeOfReply } from "../workflows/Outcome.ts"
 import { activityKey, deferredKey, interruptName, timerKey } from "../workflows/Runs.ts"
 import { workflowPrefix } from "../workflows/WorkflowIndex.ts"
 
 type Lookup<A> = Effect.Effect<A, never, WorkflowInstance>
 
+/** Names one of the current workflow's activities. */
+export interface ActivityId {
+  readonly name: string
+  /** Effect's number, which only `Activity.retry` raises. All attempts of a step share it. */
+  readonly attempt: number
+}
+
+export const activityNamed = (name: string): Effect.Effect<ActivityId> =>
+  Activity.CurrentAttempt.useSync((attempt) => ({ name, attempt }))
+
 export interface StepRunner {
-  /** Whether an activity is stored. It is from just before it begins until its workflow is deleted. */
-  readonly hasActivity: (name: string, attempt: number) => Lookup<boolean>
+  /** An activity is stored just before it begins, and stays stored until its workflow is deleted. */
+  readonly hasActivity: (activity: ActivityId) => Lookup<boolean>
+  /** Whether a value or a declared error is saved for the activity. A saved defect is not a result. */
+  readonly hasResult: (activity: ActivityId) => Lookup<boolean>
   /** Whether someone has asked to interrupt the workflow. */
   readonly hasInterrupt: Lookup<boolean>
   /** The log's time when the deferred with this name was completed. */
   readonly deferredSavedMillis: (name: string) => Lookup<Option.Option<number>>
-  /** The log's time when the timer with this name was started. */
+  /** The log's time when the timer with this name was saved, which starts it. */
   readonly timerSavedMillis: (name: string) => Lookup<Option.Option<number>>
   readonly logWarning: BoundedLog.BoundedLog
   readonly logError: BoundedLog.BoundedLog
@@ -86,13 +100,25 @@ export const make = Effect.gen(function* () {
     return id !== null
   })
 
+  const hasResult = Effect.fnUntraced(function* ({ attempt, name }: ActivityId) {
+    const primaryKey = activityKey(yield* currentEntity, name, attempt)
+    const id = yield* askUntilAnswered(cluster.RequestWithKey({ primaryKey }), primaryKey)
+    if (id === null) return false
+    const { replies } = yield* askUntilAnswered(cluster.RepliesTo({ ids: [id], all: true }), primaryKey)
+    const reply = replies.at(-1)
+    if (reply === undefined) return false
+    const outcome = outcomeOfReply(reply, "activity")
+    return outcome.state === "completed" || (outcome.state === "failed" && !hasDefect(outcome))
+  })
+
   const savedMillis = Effect.fnUntraced(function* (keyOf: (entity: Entity) => string) {
     const primaryKey = keyOf(yield* currentEntity)
     return Option.fromNullOr(yield* askUntilAnswered(cluster.SavedMillis({ primaryKey }), primaryKey))
   })
 
   const runner: StepRunner = {
-    hasActivity: (name, attempt) => isStored((entity) => activityKey(entity, name, attempt)),
+    hasActivity: ({ attempt, name }) => isStored((entity) => activityKey(entity, name, attempt)),
+    hasResult,
     hasInterrupt: isStored((entity) => deferredKey(entity, interruptName)),
     deferredSavedMillis: (name) => savedMillis((entity) => deferredKey(entity, name)),
     timerSavedMillis: (name) => savedMillis((entity) => timerKey(entity, name)),

@@ -20,7 +20,7 @@
 import * as Option from "effect/Option"
 import * as Predicate from "effect/Predicate"
 import * as Schema from "effect/Schema"
-import type { Request } from "../machine/Message.ts"
+import type { Reply, Request } from "../machine/Message.ts"
 import type { State } from "./Views.ts"
 
 export interface Outcome {
@@ -41,6 +41,11 @@ const interruptedCausePrefix = '[{"_tag":"Interrupt"'
 export const outcomeOf = ({ endedMillis, replies, tag }: Request): Outcome => {
   const reply = replies.at(-1)
   if (endedMillis === null || reply === undefined) return { state: "running", json: "" }
+  return outcomeOfReply(reply, tag)
+}
+
+/** Like {@link outcomeOf}, from the last reply to a request with this tag. */
+export const outcomeOfReply = (reply: Pick<Reply, "body" | "isSuspended">, tag: string): Outcome => {
   // The handler itself has failed, for example because the payload could not be decoded.
   if (!reply.body.startsWith(successPrefix)) return outcomeOfExit(reply.body)
   const value = unwrap(reply.body, successPrefix)
