@@ -113,6 +113,9 @@ const layerRunner = ({ terminationMillis }: Scenario) =>
       const config = ShardingConfig.layer({
         runnerAddress: Option.some(MemoryRunners.toAddress(nodeId)),
         shardsPerGroup: 6,
+        // A runner dies of a reply that it can't save within this time. The default is too short for the
+        // model's slow elections.
+        shardLockExpiration: "70 seconds",
         entityTerminationTimeout: `${terminationMillis} millis`,
         refreshAssignmentsInterval: "3 seconds"
       })
@@ -126,7 +129,7 @@ const layerRunner = ({ terminationMillis }: Scenario) =>
 
 const runProgram = Effect.fnUntraced(function* (world: World, { key, run }: Start) {
   const { nodeId } = yield* RaftNode
-  if (nodeId === world.laggingNodeId) world.count("execution on a lagging follower")
+  if (world.isBehind(nodeId)) world.count("execution on a lagging follower")
   world.failedRuns.delete(run)
   const runSteps = Effect.forEach(world.scenario.programs.get(key)!, (step, index) =>
     runStep(world, { run, step: nameStep(step, index) }, step)

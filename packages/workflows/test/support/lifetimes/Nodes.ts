@@ -48,7 +48,8 @@ export const make = Effect.fnUntraced(function* (world: World, seed: number) {
     startWith: classOf(firstVersion),
     seed: String(seed),
     network,
-    // Heartbeats would take most of the CPU time. Frequent snapshots make a restart rebuild the indexes.
+    // Heartbeats would take most of the CPU time. With `timeoutScale`, the election timeout is 24 seconds.
+    // Frequent snapshots make a restart rebuild the indexes.
     config: {
       heartbeatInterval: "2 seconds",
       electionTimeout: "6 seconds",
@@ -72,6 +73,8 @@ export const make = Effect.fnUntraced(function* (world: World, seed: number) {
       Effect.catch(Effect.failCause)
     )
 
+  const appliedIndexOf = (nodeId: string): number => Effect.runSync(cluster.node(nodeId).status).appliedIndex
+
   /**
    * Makes one follower lag, in place of the one that has lagged so far. Only requests to it are delayed, such
    * as those with the log's entries. So it learns the result of its own command before it has applied that.
@@ -85,7 +88,7 @@ export const make = Effect.fnUntraced(function* (world: World, seed: number) {
     for (const from of cluster.nodeIds)
       for (const to of cluster.nodeIds.filter((nodeId) => nodeId !== from))
         yield* cluster.setLinks(from === leader && to === lagging ? slow : network, { from, to })
-    world.laggingNodeId = lagging
+    world.isBehind = (nodeId) => nodeId === lagging && appliedIndexOf(lagging) < appliedIndexOf(leader)
   })
 
   const changeNode = Effect.fnUntraced(function* (how: "kill" | "stop" | "start", nodeId: string) {

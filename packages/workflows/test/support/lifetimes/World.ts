@@ -18,8 +18,8 @@ export class World {
   readonly callCounts = new Map<string, number>()
   /** The runs whose function has failed in its latest execution, instead of suspending or succeeding. */
   readonly failedRuns = new Set<string>()
-  /** The follower whose log lags, if there is one. */
-  laggingNodeId: string | undefined
+  /** Whether this is the lagging follower, and the leader has applied more entries. `Nodes.ts` sets it. */
+  isBehind: (nodeId: string) => boolean = () => false
   /** How often each situation has occurred. */
   readonly counts = new Map<string, number>()
   private serial = 0
