@@ -136,17 +136,28 @@ describe("a workflow that names a user waits for a corrected release", () => {
     }).pipe(provideNode)
   )
 
-  it.effect("and an interrupt ends it meanwhile", () =>
+  it.effect("and so does its interrupt, which then also runs the compensations after the call", () =>
     Effect.gen(function* () {
       const app = Releases.make()
-      const interrupted = startOrder.pipe(
-        Effect.tap((id) => drive(Order.interrupt(id))),
-        Effect.flatMap(show)
+      const charge = Workflow.withCompensation(app.step("charge"), () => app.step("pay back"))
+      const release = (call: Code) =>
+        makeRelease(app, Effect.all([call, charge, DurableDeferred.await(Approval)]))
+      const id = yield* app.during(release(Effect.void), startOrder)
+
+      // The next release adds a call between the two steps.
+      const waiting = yield* app.during(
+        release(callTill),
+        Effect.andThen(drive(Order.interrupt(id)), show(id))
       )
-      expect(yield* app.during(makeRelease(app, startChild), interrupted)).toMatchObject({
-        state: "interrupted"
-      })
-      expect(app.done).toEqual(["reserve", "release"])
+      expect(waiting).toMatchObject({ state: "running", isInterrupting: true })
+      expect(app.defects).toContainEqual(
+        expect.stringContaining("it can't end yet, because a call was refused")
+      )
+      expect(app.done).toEqual(["reserve", "charge"])
+
+      const ended = yield* app.during(release(Effect.void), Effect.andThen(drive(Effect.void), show(id)))
+      expect(ended).toMatchObject({ state: "interrupted" })
+      expect(app.done).toEqual(["reserve", "charge", "pay back", "release"])
     }).pipe(provideNode)
   )
 })

@@ -134,7 +134,8 @@ stepTest(
     yield* pass("2 seconds")
     yield* provider.recover
     yield* world.interrupt
-    yield* pass("5 seconds")
+    // The interrupt takes effect in a replay, a minute after the suspension.
+    yield* pass("65 seconds")
     assert.strictEqual(yield* world.state, "interrupted")
     assert.deepEqual(world.events, ["charge", "charge", "charge", "refund"])
   }

@@ -41,6 +41,16 @@ export const drive = Effect.fnUntraced(function* <A, E, R>(effect: Effect.Effect
   return yield* Fiber.join(fiber)
 })
 
+/**
+ * Runs the effect while the clock advances. Put it around `during` if the runner can't stop at once, because
+ * a compensation, which can't be interrupted, is waiting for something.
+ */
+export const whileTimePasses = Effect.fnUntraced(function* <A, E, R>(effect: Effect.Effect<A, E, R>) {
+  const fiber = yield* Effect.forkChild(effect)
+  while (fiber.pollUnsafe() === undefined) yield* TestClock.adjust("1 second")
+  return yield* Fiber.join(fiber)
+})
+
 export const startOrder = drive(Order.execute({ id: "1" }, { discard: true }))
 
 /** The workflow as an operator sees it. */

@@ -43,6 +43,7 @@ describe("a mistake fails a test and is logged, and the workflow continues", () 
     [`the step "a" ${inRace}`, Effect.timeout(work("a"), "1 day")],
     [`the step "b" ${inRace}`, Effect.raceFirst(work("b"), Effect.never)],
     [`the step "c" ${inRace}`, savedRace("outer", Effect.timeout(work("c"), "1 day"))],
+    [`the step "d" ${inRace}`, DurableDeferred.into(Effect.race(work("d"), Effect.never), Silence)],
     [`the wait for "approval" ${inRace}`, Effect.timeoutOption(DurableDeferred.await(Approval), "1 day")],
     [`the sleep "nap" ${inRace}`, Effect.race(nap("nap"), DurableDeferred.await(Silence))],
     [`the child Child ${inRace}`, Effect.timeout(Child.execute({ id: "1" }), "1 day")],

@@ -155,7 +155,9 @@ describe("a release that can't decode a saved result", () => {
 
       yield* app.during(release(NewPlan), drive(Order.interrupt(id)))
       expect(app.done).toEqual(["reserve"])
-      expect(app.defects).toEqual([expect.stringContaining(`can't decode the step "plan"`)])
+      expect(app.defects.at(-1)).toContain(
+        `it can't end yet, because this release can't decode the step "plan"`
+      )
 
       const ended = yield* app.during(release(OldPlan), Effect.andThen(drive(Effect.void), show(id)))
       expect(ended).toMatchObject({ state: "interrupted" })
@@ -163,7 +165,33 @@ describe("a release that can't decode a saved result", () => {
     }).pipe(provideNode)
   )
 
-  it.effect("a compensation waits for the rollback, and then finishes", () =>
+  it.effect("so does an interrupt that arrives while the suspension waits for another step", () =>
+    Effect.gen(function* () {
+      const app = Releases.make()
+      // It outlasts one `drive`, so it is running when the first release stops, and when the interrupt comes.
+      const slowStep = Activity.make({ name: "slow", execute: Effect.sleep("6 seconds") })
+      const release = (Plan: Plan) => {
+        const planAndCancel = Workflow.withCompensation(planStep(Plan), () => app.step("cancel plan"))
+        return makeRelease(app, {
+          save: Effect.scoped(Effect.all([slowStep, planAndCancel], { concurrency: 2 }))
+        })
+      }
+      const id = yield* app.during(release(OldPlan), startOrder)
+
+      yield* app.during(release(NewPlan), Effect.andThen(drive(Effect.void), drive(Order.interrupt(id))))
+      expect(app.done).toEqual(["reserve"])
+
+      const ended = yield* app.during(release(OldPlan), Effect.andThen(drive(Effect.void), show(id)))
+      expect(ended).toMatchObject({ state: "interrupted" })
+      expect(app.done).toEqual(["reserve", "cancel plan", "release"])
+    }).pipe(provideNode)
+  )
+
+  const readers: ReadonlyArray<readonly [string, (Plan: Plan) => Saving["save"]]> = [
+    ["a compensation", planStep],
+    ["a compensation with a timeout", (Plan) => Effect.ignore(Effect.timeout(planStep(Plan), "3 seconds"))]
+  ]
+  it.effect.each(readers)("%s waits for the rollback, and then finishes", ([, readPlan]) =>
     Effect.gen(function* () {
       const app = Releases.make()
       /** The first release is stopped in the middle of the compensation, while the refund hangs. */
@@ -172,16 +200,17 @@ describe("a release that can't decode a saved result", () => {
           Effect.fnUntraced(function* () {
             yield* Workflow.withCompensation(app.step("reserve"), () => app.step("release"))
             yield* Workflow.withCompensation(app.step("charge"), () =>
-              Effect.andThen(planStep(Plan), Activity.make({ name: "refund", execute: refund }))
+              Effect.andThen(readPlan(Plan), Activity.make({ name: "refund", execute: refund }))
             )
             return yield* Effect.fail("out of stock")
           })
         )
       const id = yield* app.during(release(OldPlan, Effect.never), startOrder)
 
-      yield* app.during(release(NewPlan, app.note("refund")), drive(Effect.void))
+      const bad = release(NewPlan, app.note("refund"))
+      yield* Releases.whileTimePasses(app.during(bad, Effect.sleep("4 seconds")))
       expect(app.done).toEqual(["reserve", "charge"])
-      expect(app.defects).toEqual([expect.stringContaining(`can't decode the step "plan"`)])
+      expect([...new Set(app.defects)]).toEqual([expect.stringContaining(`can't decode the step "plan"`)])
 
       const good = release(OldPlan, app.note("refund"))
       const ended = yield* app.during(good, Effect.andThen(drive(Effect.void), show(id)))
@@ -205,7 +234,9 @@ describe("a release that can't decode a saved result", () => {
         const id = yield* app.during(release(OldPlan, Effect.never), startOrder)
 
         yield* app.during(release(NewPlan, app.note("cancel plan")), drive(Effect.void))
-        expect(app.defects).toEqual([expect.stringContaining(`can't decode the step "plan"`)])
+        expect(app.defects.at(-1)).toContain(
+          `it can't end yet, because this release can't decode the step "plan"`
+        )
 
         const good = release(OldPlan, app.note("cancel plan"))
         const ended = yield* app.during(good, Effect.andThen(drive(Effect.void), show(id)))

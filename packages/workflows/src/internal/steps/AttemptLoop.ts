@@ -8,14 +8,13 @@
  */
 import { ErrorText } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
-import * as Exit from "effect/Exit"
-import * as Scope from "effect/Scope"
+import type * as Scope from "effect/Scope"
 import * as Workflow from "effect/workflow/Workflow"
 import { WorkflowInstance } from "effect/workflow/WorkflowEngine"
-import { abandonCaller } from "../storage/Abandonment.ts"
+import { block } from "../workflows/Blocking.ts"
 // That file sees each request to a workflow, including its interrupt.
 import { awaitInterrupt as awaitWorkflowInterrupt } from "../workflows/DeletedRuns.ts"
-import { type Execution, isEnding, suspendAsFailed } from "../workflows/Execution.ts"
+import { type Execution, isEnding } from "../workflows/Execution.ts"
 import * as Attempt from "./Attempt.ts"
 import { mayGiveUp } from "./Kinds.ts"
 import * as Retries from "./Retries.ts"
@@ -40,7 +39,7 @@ export const run = Effect.fnUntraced(function* <A, E, R>(
       if (mayGiveUp(step.kind)) return yield* Effect.die(error)
       if (yield* canWaitForOperator(surroundings)) {
         const reason = `attempt ${retry.attempt} of the step "${step.name}" was its last, and failed`
-        return yield* waitForOperator(execution, `${reason}: ${ErrorText.describeError(error)}`)
+        return yield* block(execution, `${reason}: ${ErrorText.describeError(error)}`)
       }
       // The step may neither be given up nor wait for an operator, so it goes on beyond its last attempt.
     }
@@ -58,19 +57,6 @@ const canWaitForOperator = Effect.fnUntraced(function* ({ execution, runner }: S
   // A signal for another branch interrupts the caller too, but only to suspend the workflow and replay it.
   const goesOnWithoutStep = callerInterrupted.isOpen() && !execution.instance.suspended
   return !goesOnWithoutStep
-})
-
-/**
- * Suspends the workflow as failed. An interrupt can still arrive before the workflow has suspended, and
- * Effect would apply it at once, without this step's result. The newest finalizer runs first, so ours then
- * abandons the execution before any compensation. Effect replays it, and `StepEngine.ts` finishes the step.
- */
-const waitForOperator = Effect.fnUntraced(function* (execution: Execution, reason: string) {
-  const { instance } = execution
-  yield* Scope.addFinalizerExit(instance.scope, (exit) =>
-    Exit.isFailure(exit) && instance.interrupted ? abandonCaller : Effect.void
-  )
-  return yield* suspendAsFailed(execution, reason)
 })
 
 const suspendStep: Effect.Effect<never, never, WorkflowInstance> = WorkflowInstance.use(Workflow.suspend)

@@ -16,7 +16,8 @@ import * as Schema from "effect/Schema"
 import * as Activity from "effect/workflow/Activity"
 import * as Workflow from "effect/workflow/Workflow"
 import { WorkflowInstance } from "effect/workflow/WorkflowEngine"
-import { type Execution, isEnding, suspendAsFailed } from "../workflows/Execution.ts"
+import { block } from "../workflows/Blocking.ts"
+import { type Execution, isEnding } from "../workflows/Execution.ts"
 import * as AttemptLoop from "./AttemptLoop.ts"
 import { type Kind, mayGiveUp, toKind } from "./Kinds.ts"
 import { StepKind } from "./StepEngine.ts"
@@ -48,9 +49,7 @@ export const run = Effect.fnUntraced(function* <R>(step: Definition<R>) {
 
   if (undo !== undefined) return yield* runWithUndo(activity, toUndoWork(step, undo), surroundings)
   if (mayGiveUp(kind)) return yield* activity
-  return yield* Effect.tapDefect(activity, (defect) =>
-    blockWorkflow(step.name, defect, surroundings.execution)
-  )
+  return yield* Effect.tapDefect(activity, (defect) => blockWorkflow(step.name, defect, surroundings))
 })
 
 const toUndoWork = <R>({ name, policy }: Work<R>, undo: Effect.Effect<unknown, unknown, R>): Work<R> => ({
@@ -115,14 +114,26 @@ const reportIfNested = Effect.fnUntraced(function* (name: string, execution: Exe
 /**
  * Makes the workflow wait for an operator, because a step that must finish has died. Its attempts never die,
  * but its activity does if the result can't be encoded or is too large. The work is done by then, so the
- * workflow must not fail and undo the other steps. A workflow that is ending can't wait, and gets the
- * defect.
+ * workflow must not fail and undo the other steps. No release can repair that defect, because it is saved. So
+ * a workflow that can no longer be retried is not blocked: if it is ending, it gets the defect, and an
+ * interrupt ends it.
  */
-const blockWorkflow = (name: string, defect: unknown, execution: Execution): Effect.Effect<void> => {
-  if (isEnding(execution)) return Effect.void
+const blockWorkflow = Effect.fnUntraced(function* (
+  name: string,
+  defect: unknown,
+  { execution, runner }: Surroundings
+) {
+  if (isEnding(execution)) return
+  if (yield* runner.hasInterrupt) return yield* suspendForInterrupt
   const reason = `the step "${name}" has run, but has no result: ${ErrorText.describeError(defect)}`
-  return suspendAsFailed(execution, reason)
-}
+  return yield* block(execution, reason)
+})
+
+/** Waits for the steps in other branches, and then suspends, so that Effect applies the interrupt. */
+const suspendForInterrupt = Effect.andThen(
+  Workflow.wrapActivityResult(Effect.void, () => true),
+  WorkflowInstance.use(Workflow.suspend)
+)
 
 const toActivity = <R>(work: Work<R>, kind: Kind, surroundings: Surroundings) => {
   const { error = Schema.Never, name, policy, success } = work

@@ -1,8 +1,15 @@
 /**
- * The ways in which `Shutdown` ends work that can't finish before the process exits.
+ * The ways to end work so that it is replayed later. Such work is _abandoned_: it is interrupted with
+ * Effect's annotation `Abandon`. That is the only failure which Effect's workflows neither retry nor store as
+ * their result. `Shutdown.ts` abandons what can't finish before the process exits. `DeletedRuns.ts`,
+ * `Blocking.ts` and `AbandonedInterrupts.ts` abandon workflows that must not go on.
  *
- * Such work is _abandoned_: it is interrupted with Effect's annotation `Abandon`. That is the only failure
- * which Effect's workflows neither retry nor store as their result, so the work is replayed later.
+ * Abandoning has two halves: to mark the workflow or activity, and to interrupt its fiber. Choose by where
+ * your code runs:
+ *
+ * - In the fiber that is to be abandoned: `abandonCaller` does both.
+ * - In another fiber, which answers a request of that one: `abandonWithReply` does both.
+ * - Anywhere else: call `markAbandoned`, and interrupt the fiber yourself, as with `interruptAsAbandoned`.
  */
 import * as Cause from "effect/Cause"
 import { Abandon } from "effect/cluster/ClusterSchema"
@@ -11,17 +18,17 @@ import * as Reply from "effect/cluster/Reply"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
+import type * as Fiber from "effect/Fiber"
 import type * as Rpc from "effect/rpc/Rpc"
 import { CurrentAttempt } from "effect/workflow/Activity"
 import { WorkflowInstance } from "effect/workflow/WorkflowEngine"
 import { isWorkflowType } from "../machine/Message.ts"
 
-/**
- * Abandons the current fiber, as Effect's cluster does internally. The fiber may be in an uninterruptible
- * region, so it opens an interruptible one, in which the interruption takes effect.
- */
-const abandonFiber: Effect.Effect<never> = Effect.withFiber((fiber) => {
-  fiber.interruptUnsafe(fiber.id, Abandon.annotation)
+/** Abandons the current fiber, and the workflow or activity that it runs, if any. */
+export const abandonCaller: Effect.Effect<never> = Effect.withFiber((fiber) => {
+  markAbandoned(fiber.context)
+  interruptAsAbandoned(fiber)
+  // The fiber may be in an uninterruptible region, so open one in which the interruption takes effect.
   return Effect.interruptible(Effect.never)
 })
 
@@ -37,19 +44,23 @@ export const markAbandoned = (context: Context.Context<never>): void => {
   instance.suspended = true
 }
 
-/** Abandons the current fiber, and the workflow or activity that it runs, if any. */
-export const abandonCaller = Effect.contextWith((context: Context.Context<never>) => {
-  markAbandoned(context)
-  return abandonFiber
-})
+export const interruptAsAbandoned = (fiber: Fiber.Fiber<unknown, unknown>): void =>
+  fiber.interruptUnsafe(fiber.id, Abandon.annotation)
 
-/** Whether an activity sends this request, to an entity that is not a workflow. */
+/**
+ * Whether an activity's code sends this request to an entity of the application. Such a sender must be marked
+ * before it is interrupted, or the activity would retry. Requests to workflows don't count, because the
+ * engine sends those itself, and deals with their abandonment.
+ */
 export const isEntityCallOfActivity = <R extends Rpc.Any>({
   context,
   envelope
-}: Message.OutgoingRequest<R>): boolean =>
-  Context.getOrUndefined(context, CurrentAttempt) !== undefined &&
-  !isWorkflowType(envelope.address.entityType)
+}: Message.OutgoingRequest<R>): boolean => {
+  // The engine puts the attempt's number into the context of each activity's code. Unlike `Context.get`, this
+  // lookup ignores the default value that all other code would see.
+  const isFromActivity = Context.getOrUndefined(context, CurrentAttempt) !== undefined
+  return isFromActivity && !isWorkflowType(envelope.address.entityType)
+}
 
 const abandonedExit = Exit.failCause(Cause.annotate(Cause.interrupt(), Abandon.annotation))
 

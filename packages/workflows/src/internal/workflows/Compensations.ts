@@ -1,10 +1,11 @@
 /**
- * Wraps Effect's workflow engine, so that a failed workflow records that its compensations run, and so that
- * no interrupt blocks them. After that record, the state machine refuses a plain retry, which would for
- * example charge for goods that a compensation has released.
+ * Wraps Effect's workflow engine, so that a failed workflow saves a _compensation note_ before its
+ * compensations run. Once it has a note, the state machine refuses a plain retry, which would for example
+ * charge for goods that a compensation has released. Without the note, a compensation that is not an activity
+ * would leave no trace.
  *
- * A compensation that is no activity leaves no trace of its own. Effect runs compensations as finalizers of
- * the workflow's scope, and they can't be told from harmless ones, so an operator can override the refusal.
+ * Effect runs compensations as finalizers of the workflow's scope, and they can't be told from harmless
+ * finalizers. So any finalizer causes a note, and an operator can override the refusal.
  *
  * The note is a deferred that nobody awaits. Unlike a new command, that can be saved in every version of the
  * state machine.
@@ -20,44 +21,40 @@ import { WorkflowEngine, WorkflowInstance } from "effect/workflow/WorkflowEngine
 import { aroundWorkflows } from "./EngineWrappers.ts"
 import { compensatingName } from "./Runs.ts"
 
-const Compensating = DurableDeferred.make(compensatingName)
+export const CompensationNote = DurableDeferred.make(compensatingName)
 
 export const layer: Layer.Layer<WorkflowEngine, never, WorkflowEngine> = Layer.effect(
   WorkflowEngine,
   WorkflowEngine.useSync((inner): WorkflowEngine["Service"] => {
-    // This runs before the finalizers do, so that no crash can leave them unrecorded.
-    const note = WorkflowInstance.use(({ executionId, scope, workflow }) => {
-      const runsFinalizers =
-        scope.state._tag === "Open" && !Context.get(workflow.annotations, SuspendOnFailure)
-      if (!runsFinalizers) return Effect.void
-      const deferredName = compensatingName
-      return inner.deferredDone(Compensating, {
-        workflowName: workflow._tag,
-        executionId,
-        deferredName,
+    // This runs as a part of the function, and so before any finalizer. A crash can't come between a
+    // compensation and its note.
+    const noteIfCompensating = Effect.fnUntraced(function* (cause: Cause.Cause<unknown>) {
+      const instance = yield* WorkflowInstance
+      if (!failureRunsFinalizers(instance, cause)) return
+      yield* inner.deferredDone(CompensationNote, {
+        workflowName: instance.workflow._tag,
+        executionId: instance.executionId,
+        deferredName: compensatingName,
         exit: Exit.void
       })
     })
     return {
       ...inner,
-      // While an interrupt is pending, Effect suspends each new activity until the workflow is `interrupted`.
-      // A workflow that fails or completes first never gets that flag. Its finalizers can't suspend, so
-      // Effect would replay it in an endless loop, and repeat their side effects.
-      activityExecute: (activity, attempt) =>
-        WorkflowInstance.use((instance) => {
-          if (isClosingScope(instance)) instance.interrupted = true
-          return inner.activityExecute(activity, attempt)
-        }),
-      register: aroundWorkflows(inner, (body) =>
-        Effect.tapCause(body, (cause) => (Cause.hasInterruptsOnly(cause) ? Effect.void : note))
-      )
+      register: aroundWorkflows(inner, (body) => Effect.tapCause(body, noteIfCompensating))
     }
   })
 )
 
-/**
- * Whether Effect runs the finalizers of this instance's scope. Unlike `isEnding` in `Execution.ts`, it is
- * also true for a step's own finalizers, and false for an abandoned workflow, which must start no activity.
- */
-const isClosingScope = (instance: WorkflowInstance["Service"]): boolean =>
-  instance.scope.state._tag === "Closed" && !instance.abandoned
+/** Whether a function that has exited with `cause` fails its workflow, and has finalizers that then run. */
+const failureRunsFinalizers = (
+  { scope, workflow }: WorkflowInstance["Service"],
+  cause: Cause.Cause<unknown>
+): boolean => {
+  // A function that suspends exits with an interruption too.
+  const hasFailed = !Cause.hasInterruptsOnly(cause)
+  // With this annotation, Effect suspends a workflow that fails, and runs none of its compensations.
+  const suspendsInstead = Context.get(workflow.annotations, SuspendOnFailure)
+  // A scope is "Empty" until it gets its first finalizer, and then "Open".
+  const hasFinalizers = scope.state._tag === "Open"
+  return hasFailed && !suspendsInstead && hasFinalizers
+}

@@ -1,32 +1,53 @@
 /**
  * Effect's workflow engine, with the layers that wrap it. Each has one job, which its own file explains.
  *
- * A call, such as a step or the start of a child, passes through the list below from top to bottom. A
- * workflow's function is wrapped the other way round: each layer hands its wrapped function to the one below.
- * So a layer sees what those below it provide to the function, and they see the result that it returns.
+ * Their order in the list below has two effects:
+ *
+ * - A call of the engine, such as a step or the start of a child, passes through them from top to bottom.
+ * - Around a workflow's function, the top layer's code is innermost, and the bottom layer's is outermost. So
+ *   the function's result also passes through them from top to bottom.
  */
 import * as ClusterWorkflowEngine from "effect/cluster/ClusterWorkflowEngine"
+import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
+import { WorkflowEngine } from "effect/workflow/WorkflowEngine"
 import * as AbandonedInterrupts from "../runner/AbandonedInterrupts.ts"
 import * as GatedEngine from "../runner/GatedEngine.ts"
 import * as StepEngine from "../steps/StepEngine.ts"
+import * as Blocking from "./Blocking.ts"
 import * as Compensations from "./Compensations.ts"
 import * as Defects from "./Defects.ts"
+import { aroundWorkflows } from "./EngineWrappers.ts"
 import * as Execution from "./Execution.ts"
+import * as FinalizerCalls from "./FinalizerCalls.ts"
 import * as Mistakes from "./Mistakes.ts"
 import * as UnreadableResults from "./UnreadableResults.ts"
 
-// `Defects` must be first, because it gives itself to the workflows as their engine.
-export const layer = Defects.layer.pipe(
+/** Gives each workflow the fully wrapped engine, so that its own calls pass through all layers. */
+const layerTop: Layer.Layer<WorkflowEngine, never, WorkflowEngine> = Layer.effect(
+  WorkflowEngine,
+  WorkflowEngine.useSync((inner) => {
+    const engine: WorkflowEngine["Service"] = {
+      ...inner,
+      register: aroundWorkflows(inner, (body) => Effect.provideService(body, WorkflowEngine, engine))
+    }
+    return engine
+  })
+)
+
+export const layer = layerTop.pipe(
+  Layer.provide(Defects.layer),
   Layer.provide(Mistakes.layer),
   Layer.provide(UnreadableResults.layer),
-  // This drops the result of a workflow that is suspended as failed. It must be above `Compensations`, which
-  // would take that result for a failure, and so make a plain retry impossible.
+  Layer.provide(Blocking.layer),
+  // Below `Blocking`, which needs `CurrentExecution` when the function exits.
   Layer.provide(Execution.layer),
-  // The rest may be in any order. `StepEngine` can execute a step twice, which `Mistakes` must not see.
+  // Below `Blocking`, so that it never sees the error of a blocked function. Its note would forbid the retry.
   Layer.provide(Compensations.layer),
+  Layer.provide(FinalizerCalls.layer),
   Layer.provide(AbandonedInterrupts.layer),
   Layer.provide(GatedEngine.layer),
+  // Below `Mistakes`, because it can execute a step twice, which would look like a name that is used twice.
   Layer.provide(StepEngine.layer),
   Layer.provide(ClusterWorkflowEngine.layer)
 )

@@ -72,10 +72,10 @@ const outcomeOfExit = (exit: string): Outcome => {
 export const hasDefect = ({ json, state }: Outcome): boolean =>
   state === "failed" && json.includes('{"_tag":"Die"')
 
-/** The name of the error with which a runner suspends a workflow as failed (see `Execution.ts`). */
+/** The name of the error with which a runner suspends a blocked workflow (see `Blocking.ts`). */
 export const blockedErrorName = "WorkflowBlocked"
 
-/** Whether the runner has suspended the workflow as failed. If so, no error of a step has ended it. */
+/** Whether the runner has blocked the workflow. If so, no error of a step has ended it. */
 export const isBlocked = ({ json }: Outcome): boolean =>
   json.startsWith(`[{"_tag":"Die","defect":{"name":"${blockedErrorName}"`)
 

@@ -1,6 +1,6 @@
 /**
- * Wraps the message storage, so that a workflow whose payload this release can't decode is suspended as
- * failed (see `Execution.ts`), like one with an unreadable result (see `UnreadableResults.ts`).
+ * Wraps the message storage, so that a workflow whose payload this release can't decode is blocked (see
+ * `Blocking.ts`), like one with an unreadable result (see `UnreadableResults.ts`).
  *
  * Effect decodes the payload before it calls any handler, so the engine never learns of the failure. Effect
  * would silently save a defect as the workflow's final result. A parent would then die of that defect and run
@@ -18,7 +18,7 @@ import * as Layer from "effect/Layer"
 import type * as Rpc from "effect/rpc/Rpc"
 import { Suspended } from "effect/workflow/Workflow"
 import { isWorkflowRun } from "../machine/Message.ts"
-import { WorkflowBlocked } from "./Execution.ts"
+import { WorkflowBlocked } from "./Blocking.ts"
 import * as Problems from "./Problems.ts"
 import { describeUnreadable } from "./UnreadableResults.ts"
 import { workflowNameOf } from "./WorkflowIndex.ts"
