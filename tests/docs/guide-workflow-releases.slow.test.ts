@@ -80,7 +80,8 @@ it.effect.each(["result", "payload"])(
       const nextApp =
         unreadable === "result" ? makeRelease(calls, WithRequiredCurrency) : withRequiredCustomer
       const cluster = yield* RaftTest.make(ClusterMachine, { app: oldApp, size: 1 })
-      if (unreadable === "result") yield* cluster.expectFailure(`can't decode the step "charge"`)
+      const what = unreadable === "result" ? 'the step "charge"' : "the payload"
+      yield* cluster.expectFailure(`can't decode ${what}`)
       const id = yield* cluster.drive(Effect.provide(place("a"), cluster.app("n1")))
       yield* cluster.advance("5 seconds")
 
