@@ -36,25 +36,42 @@ const run = Effect.fnUntraced(function* (code: Code) {
 }, provideNode)
 
 describe("a mistake fails a test and is logged, and the workflow continues", () => {
-  const inRace =
-    "is inside Effect.race or Effect.timeout, where a replay can take the other branch. Use Step.wait, the option timeout"
+  const inRace = "is inside Effect.race or Effect.timeout, where a replay can take the other branch. Use"
   const wait = Step.wait(Silence, { timeout: "1 second" })
   const mistakes: ReadonlyArray<readonly [string, Code]> = [
-    [`the step "a" ${inRace}`, Effect.timeout(work("a"), "1 day")],
+    [`the step "a" ${inRace} the option timeout of Step.make`, Effect.timeout(work("a"), "1 day")],
     [`the step "b" ${inRace}`, Effect.raceFirst(work("b"), Effect.never)],
     [`the step "c" ${inRace}`, savedRace("outer", Effect.timeout(work("c"), "1 day"))],
     [`the step "d" ${inRace}`, DurableDeferred.into(Effect.race(work("d"), Effect.never), Silence)],
-    [`the wait for "approval" ${inRace}`, Effect.timeoutOption(DurableDeferred.await(Approval), "1 day")],
+    [
+      `the wait for "approval" ${inRace} Step.wait`,
+      Effect.timeoutOption(DurableDeferred.await(Approval), "1 day")
+    ],
     [`the sleep "nap" ${inRace}`, Effect.race(nap("nap"), DurableDeferred.await(Silence))],
     [`the child Child ${inRace}`, Effect.timeout(Child.execute({ id: "1" }), "1 day")],
-    ['the step "a" is used twice', Effect.andThen(work("a"), Step.make("a", Effect.void))],
+    [
+      'the step "a" is used twice, and only returns its first result. Give each step its own name',
+      Effect.andThen(work("a"), Step.make("a", Effect.void))
+    ],
     ['the sleep "nap" is used twice', Effect.andThen(nap("nap"), nap("nap"))],
-    ['silence" is used twice', Effect.andThen(wait, wait)]
+    ['the race "r" is used twice', Effect.andThen(savedRace("r", work("a")), savedRace("r", work("b")))]
   ]
   it.effect.each(mistakes)("%s", ([message, code]) =>
     Effect.map(run(code), ({ defects, errors, state }) => {
       expect(defects).toContainEqual(expect.stringContaining(message))
       expect(errors).toContainEqual(expect.stringContaining(message))
+      expect(state).toBe("completed")
+    })
+  )
+
+  const mistakenWaits: ReadonlyArray<readonly [string, Code]> = [
+    [`${inRace} only the option timeout of Step.wait`, Effect.timeout(wait, "1 day")],
+    ["is used twice, and only returns its first result. Give each wait its own", Effect.andThen(wait, wait)]
+  ]
+  it.effect.each(mistakenWaits)("only the wait, and none of its parts, %s", ([message, code]) =>
+    Effect.map(run(code), ({ defects, state }) => {
+      expect(defects).not.toHaveLength(0)
+      for (const defect of defects) expect(defect).toContain(`the wait "silence" ${message}`)
       expect(state).toBe("completed")
     })
   )

@@ -20,6 +20,7 @@ import * as DurableClock from "effect/workflow/DurableClock"
 import * as DurableDeferred from "effect/workflow/DurableDeferred"
 import * as Workflow from "effect/workflow/Workflow"
 import { WorkflowInstance } from "effect/workflow/WorkflowEngine"
+import * as Mistakes from "../workflows/Mistakes.ts"
 import * as StepOptions from "./StepOptions.ts"
 import { currentSurroundings, type StepRunner } from "./StepRunner.ts"
 
@@ -34,7 +35,15 @@ export const wait = Effect.fnUntraced(function* <S extends Schema.Top, E extends
   deferred: DurableDeferred.DurableDeferred<S, E>,
   options: unknown
 ) {
-  const { name, timeoutMillis: givenMillis } = StepOptions.resolveWait(deferred.name, options)
+  const { name, timeoutMillis } = StepOptions.resolveWait(deferred.name, options)
+  return yield* Mistakes.checkWait(name, raceAgainstDeadline(deferred, name, timeoutMillis))
+})
+
+const raceAgainstDeadline = Effect.fnUntraced(function* <S extends Schema.Top, E extends Schema.Top>(
+  deferred: DurableDeferred.DurableDeferred<S, E>,
+  name: string,
+  givenMillis: number
+) {
   const { runner } = yield* currentSurroundings
   const timeoutMillis = yield* saveTimeout(name, givenMillis)
   const thisWait: Wait = { runner, timerName: `deadline of ${name}`, timeoutMillis }

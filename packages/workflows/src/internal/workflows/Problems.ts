@@ -13,7 +13,8 @@ export const makeReport: Effect.Effect<Report> = OnDefect.useSync((onDefect) => 
   return (workflowName, executionId, problem) =>
     Effect.suspend(() => {
       const what = `The workflow ${workflowName}`
-      onDefect(what, new Error(problem))
+      // A test's error continues this with "failed", but the workflow itself may well succeed.
+      onDefect(`A check of the workflow ${workflowName}`, new Error(problem))
       return logError(what, `${what} (${executionId}): ${problem}`)
     })
 })
