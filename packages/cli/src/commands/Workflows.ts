@@ -9,6 +9,7 @@
 import { ClusterMachine } from "@effect-raft/workflows/ClusterMachine"
 import {
   type ActionError,
+  ActionRefused,
   type Details,
   layer,
   RaftWorkflows,
@@ -132,13 +133,21 @@ const printDone = (
   { id, json }: { readonly id: string; readonly json: boolean }
 ) => Console.log(json ? TerminalText.toJson({ id, action }) : `${verb} ${id}`)
 
+const fromStartWarning =
+  "--from-start forgets the workflow's signals, and sends the same idempotency keys again, so other systems " +
+  "may ignore a step that has been undone. If your steps send such keys, start a workflow with a new key instead"
+
+/** A refusal to resume a failed workflow may recommend `--from-start`, without naming its risk. */
+const addFromStartWarning = ({ action, id, reason }: ActionRefused) =>
+  new ActionRefused({ action, id, reason: `${reason}. Note that ${fromStartWarning}` })
+
 const retry = Command.make(
   "retry",
   {
     ...actionFlags,
     fromStart: booleanFlag(
       "from-start",
-      "Repeat all steps, and the children that it has started and waited for"
+      `Repeat all steps, and the children that it has started and waited for. ${fromStartWarning}`
     ),
     force: booleanFlag(
       "force",
@@ -146,9 +155,18 @@ const retry = Command.make(
     )
   },
   Effect.fnUntraced(function* (flags) {
-    const { parent } = yield* withWorkflows(flags.nodes, ({ retry, show }) =>
-      // Read the workflow first, because the hint below needs its parent.
-      Effect.tap(show(flags.id), retry(flags.id, { fromStart: flags.fromStart, force: flags.force }))
+    const { force, fromStart, id, nodes } = flags
+    const { parent } = yield* withWorkflows(
+      nodes,
+      Effect.fnUntraced(function* ({ retry, show }) {
+        // Read the workflow first, because the hints need its state and its parent.
+        const details = yield* show(id)
+        const isResuming = details.state === "failed" && !fromStart
+        yield* Effect.catchTag(retry(id, { fromStart, force }), "ActionRefused", (refusal) =>
+          Effect.fail(isResuming ? addFromStartWarning(refusal) : refusal)
+        )
+        return details
+      })
     )
     if (parent !== null)
       yield* Console.error(`If its parent has failed too, retry that next: ${parent.name} ${parent.id}`)
@@ -162,13 +180,18 @@ const retry = Command.make(
   Command.withShortDescription("Resume a failed workflow")
 )
 
+const interruptHint =
+  "A running step without undo or abortable must finish first, and is retried even beyond its last attempt. " +
+  "If the workflow doesn't stop, look for that step's error in the runner's log"
+
 const interrupt = Command.make("interrupt", actionFlags, (flags) =>
   withWorkflows(flags.nodes, ({ interrupt }) => interrupt(flags.id)).pipe(
-    Effect.andThen(printDone("interrupt", "interrupting", flags))
+    Effect.andThen(printDone("interrupt", "interrupting", flags)),
+    Effect.andThen(Console.error(interruptHint))
   )
 ).pipe(
   Command.withDescription(
-    `Ask a workflow to stop, without waiting for it. A running activity finishes, then the compensations run. ${actionCodesHelp}`
+    `Ask a workflow to stop, without waiting for it. Its compensations then run. ${interruptHint}. ${actionCodesHelp}`
   ),
   Command.withShortDescription("Stop a workflow")
 )
@@ -230,6 +253,12 @@ const formatStepDetails = ({ childId, dueMillis, error, result }: Step): string 
     .filter((part) => part !== null)
     .join(" ")
 
+/** A row that ends with `text`. Each further line of the text gets its own row, in the same column. */
+const toRows = (cells: ReadonlyArray<string>, text: string): ReadonlyArray<ReadonlyArray<string>> => {
+  const blanks = cells.map(() => "")
+  return text.split("\n").map((line, index) => [...(index === 0 ? cells : blanks), line])
+}
+
 /** The output of `show`: the workflow's fields that are not `null`, and then a table of its steps. */
 const formatDetails = (details: Details): string => {
   const { endedMillis, omittedSteps, parent, steps } = details
@@ -246,18 +275,14 @@ const formatDetails = (details: Details): string => {
     error: details.error
   }
   const head = Table.formatUntrusted(
-    Object.entries(facts).flatMap(([name, value]) => (value === null ? [] : [[name, value]]))
+    Object.entries(facts).flatMap(([name, value]) => (value === null ? [] : toRows([name], value)))
   )
   if (steps.length === 0) return head
-  const rows = steps.map((step) => [
-    step.name,
-    step.kind,
-    String(step.attempt),
-    step.state,
-    Table.formatTime(step.startedMillis),
-    formatDuration(step),
-    formatStepDetails(step)
-  ])
+  const rows = steps.flatMap((step) => {
+    const { attempt, kind, name, startedMillis, state } = step
+    const cells = [name, kind, String(attempt), state, Table.formatTime(startedMillis), formatDuration(step)]
+    return toRows(cells, formatStepDetails(step))
+  })
   const omitted = omittedSteps === 0 ? "" : `(${omittedSteps} earlier steps are not shown)\n`
   const stepTable = Table.formatUntrusted([
     ["STEP", "KIND", "ATTEMPT", "STATE", "STARTED", "TOOK", "DETAILS"],

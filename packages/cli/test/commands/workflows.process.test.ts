@@ -25,11 +25,8 @@ const runWorkflows = (endpoint: string, args: string) =>
     ({ code, errorLines, outputLines }) => [code, ...outputLines, ...errorLines].join(" ")
   )
 
-/**
- * Starts a node with two executions of the workflow `Order`: `order1001` has failed with the error "no tea",
- * and `order1002` is running. Returns the node's address for clients of the `raft://` protocol.
- */
-const startNodeWithOrders = Effect.gen(function* () {
+/** Starts a node with the workflows that `save` stores. Returns its address for `raft://` clients. */
+const startNode = Effect.fnUntraced(function* (save: typeof OrderWorkflows.save) {
   // The specs only supply two free ports.
   const [first, second] = yield* Serving.nodeSpecs(2)
   const clients = `127.0.0.1:${first!.clientsPort}`
@@ -40,14 +37,15 @@ const startNodeWithOrders = Effect.gen(function* () {
     config: LongTimeouts.soleConfig,
     directory: yield* temporaryDirectory
   })
-  yield* OrderWorkflows.save(Context.get(yield* Layer.build(node), ClusterMachine))
+  yield* save(Context.get(yield* Layer.build(node), ClusterMachine))
   return clients
 })
 
 describe("effect-raft workflows", () => {
   scenario("lists, shows, retries, interrupts and deletes workflows, and explains each refusal", () =>
     Effect.gen(function* () {
-      const address = yield* startNodeWithOrders
+      // `order1001` has failed with the error "no tea", and `order1002` is running.
+      const address = yield* startNode(OrderWorkflows.save)
 
       // The steps run in this order, and later ones depend on the changes of earlier ones.
       const steps: ReadonlyArray<readonly [args: string, codeAndOutput: RegExp]> = [
@@ -61,11 +59,14 @@ describe("effect-raft workflows", () => {
         ["show order1001", /^0 id +order1001\n.*payload +\{"item":"tea"\}\nerror +Error: no tea$/s],
         ["show nothing", /^1 .*No workflow has the execution id "nothing"/],
 
-        ["retry order1002", /^1 .*it is running, and only a failed workflow can be retried/],
+        [
+          "retry order1002",
+          /^1 .*it is running, and only a failed workflow can be retried(?!.*--from-start)/
+        ],
         ["retry order1001 --json", /^0 \{"id":"order1001","action":"retry"\}$/],
 
         // order1001 is now running again. It stays so, because no runner acts on the interruption.
-        ["interrupt order1001", /^0 interrupting order1001$/],
+        ["interrupt order1001", /^0 interrupting order1001 .*retried even beyond its last attempt/],
         ["show order1001 --json", /"state":"running".*"isInterrupting":true/],
         ["delete order1001", /^1 .*Interrupt it first/],
         ["delete order1001 --force", /^0 deleted order1001$/]
@@ -76,6 +77,18 @@ describe("effect-raft workflows", () => {
 
       // An HTTP endpoint is refused, with a hint at the right kind.
       expect(yield* runWorkflows(`http://${address}`, "list")).toMatch(/^2 .*such as raft:/s)
+    })
+  )
+
+  scenario("aligns the lines of an error, and warns of --from-start when it refuses a plain retry", () =>
+    Effect.gen(function* () {
+      const endpoint = `raft://${yield* startNode(OrderWorkflows.saveCompensated)}`
+      expect(yield* runWorkflows(endpoint, "show order1003")).toMatch(
+        /\nerror {4}Error: no tea\n {9}and no milk$/
+      )
+      expect(yield* runWorkflows(endpoint, "retry order1003")).toMatch(
+        /^1 .*Retry it from the start.*the same idempotency keys/
+      )
     })
   )
 
