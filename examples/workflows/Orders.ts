@@ -8,7 +8,7 @@ export class Providers extends Context.Service<
   Providers,
   {
     readonly charge: (key: string) => Effect.Effect<void, Declined | Error>
-    /** Does nothing if the order has not been charged. */
+    /** Pays back only what was charged, and makes the provider refuse later charges with this key. */
     readonly refund: (key: string) => Effect.Effect<void, Error>
     readonly ship: (key: string) => Effect.Effect<void, Error>
   }

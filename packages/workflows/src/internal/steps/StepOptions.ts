@@ -88,8 +88,9 @@ export interface WaitOptions {
    */
   readonly timeout: Duration.Input
   /**
-   * The name under which the wait is saved. To wait for the same deferred again, as after a reminder, give
-   * each wait its own. Default: the deferred's name.
+   * The name under which the wait is saved. To wait for the same deferred again, give each wait its own.
+   * **Don't split one deadline into two waits,** as around a reminder: the second begins only when a runner
+   * wakes the workflow, so an outage would extend the deadline. Default: the deferred's name.
    */
   readonly name?: string | undefined
 }

@@ -56,7 +56,8 @@ export const Count = Schema.Struct({ name: Schema.String, state: State, count: S
 export type Count = typeof Count.Type
 
 /**
- * A step of a workflow. Each attempt of an activity is a step. A timer that has not fired is `suspended`. A
+ * A step of a workflow. Each attempt of `Activity.retry` is a step, but all attempts of a `Step.make` are
+ * one, whose failed attempts are only in the runner's log. A timer that has not fired is `suspended`. A
  * deferred or a `DurableQueue` job is stored only with its result, so it appears only once it has finished.
  * `result` and `error` are truncated to 2,000 characters, with a trailing "…".
  *
@@ -67,7 +68,7 @@ export const Step = Schema.Struct({
   kind: Schema.Literals(["activity", "timer", "deferred", "job", "child"]),
   /** The step's name, truncated to 200 characters. A job has its queue's name, and a child its workflow's. */
   name: Schema.String,
-  /** Counts from 1. Only activities have more than one. */
+  /** Counts from 1. Only `Activity.retry` raises it. */
   attempt: Schema.Natural,
   ...progressFields,
   /** The result as JSON; `null` unless it has completed with a value. */
