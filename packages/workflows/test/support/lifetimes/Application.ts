@@ -187,7 +187,7 @@ const runStep = Effect.fnUntraced(function* (world: World, at: StepOfRun, step: 
 })
 
 const runActivity = Effect.fnUntraced(function* (world: World, at: StepOfRun, work: Work) {
-  const sentMillis = yield* Clock.currentTimeMillis
+  const sentMillis = yield* world.noteReached(at)
   const activity = Activity.make({
     name: at.step,
     ...results,

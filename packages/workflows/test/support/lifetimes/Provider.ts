@@ -3,7 +3,6 @@
  * at most once for each step, but its replies may get lost after it has charged.
  */
 import { RetryAfter } from "@effect-raft/core/StateMachine"
-import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as Workflow from "effect/workflow/Workflow"
@@ -25,7 +24,7 @@ interface Call extends StepOfRun {
 
 /** Makes the step that calls the provider, in one of the ways that the guide allows. */
 export const runCharge = Effect.fnUntraced(function* (world: World, at: StepOfRun, charge: Charge) {
-  const call = { ...at, sentMillis: yield* Clock.currentTimeMillis }
+  const call = { ...at, sentMillis: yield* world.noteReached(at) }
   const undo = attemptRefund(world, call)
   const make = (safety: { readonly undo?: typeof undo; readonly abortable?: boolean }) => {
     const step = Step.make(at.step, attemptCharge(world, call, charge), {

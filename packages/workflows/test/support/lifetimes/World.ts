@@ -3,7 +3,7 @@ import type { Rng } from "@effect-raft/testing/internal/Rng"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import type * as DurableDeferred from "effect/workflow/DurableDeferred"
-import type { Entry, Event, StepOfRun } from "./History.ts"
+import { type Entry, type Event, type StepOfRun, toId } from "./History.ts"
 import type { Scenario } from "./Scenario.ts"
 
 export class World {
@@ -23,6 +23,7 @@ export class World {
   /** How often each situation has occurred. */
   readonly counts = new Map<string, number>()
   private serial = 0
+  private readonly firstReachedMillis = new Map<string, number>()
 
   constructor(scenario: Scenario, rng: Rng) {
     this.scenario = scenario
@@ -37,6 +38,16 @@ export class World {
 
   count(situation: string): void {
     this.counts.set(situation, (this.counts.get(situation) ?? 0) + 1)
+  }
+
+  /**
+   * When the workflow has first reached this step. A runner may have read the request of that execution
+   * before a deletion, and then executes it as soon as a replay reaches the step.
+   */
+  noteReached(at: StepOfRun): Effect.Effect<number> {
+    return Effect.map(Clock.currentTimeMillis, (millis) =>
+      this.firstReachedMillis.getOrInsert(toId(at), millis)
+    )
   }
 
   record(event: Event): Effect.Effect<void> {
