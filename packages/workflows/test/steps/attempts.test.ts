@@ -200,3 +200,30 @@ stepTest("steps take the place of a finished and of a running activity", functio
     ["reserve", "pay"]
   )
 })
+
+stepTest("no attempt begins while the runner's lock may have expired", function* (world) {
+  const provider = makeFlakyProvider(world, "charge")
+  const clock = yield* Clock.Clock
+  let frozenNanos = 0n
+  const runnerClock: Clock.Clock = {
+    currentTimeMillis: clock.currentTimeMillis,
+    currentTimeMillisUnsafe: () => clock.currentTimeMillisUnsafe(),
+    currentTimeNanos: clock.currentTimeNanos,
+    currentTimeNanosUnsafe: () => clock.currentTimeNanosUnsafe(),
+    sleep: (duration) => clock.sleep(duration),
+    monotonicTimeNanosUnsafe: () => clock.monotonicTimeNanosUnsafe() + frozenNanos,
+    monotonicTimeNanos: Effect.map(clock.monotonicTimeNanos, (nanos) => nanos + frozenNanos)
+  }
+  yield* Effect.provideService(world.start(Step.make("pay", provider.call)), Clock.Clock, runnerClock)
+  yield* pass("100 millis")
+
+  // During the backoff, the runner finds that a minute has passed, which is longer than its locks last.
+  frozenNanos = 60_000_000_000n
+  yield* provider.recover
+  yield* pass("1500 millis")
+  assert.deepEqual(world.events, ["charge"])
+
+  // The next renewal shows that no other runner has taken the lock.
+  yield* pass("15 seconds")
+  assert.deepEqual(world.events, ["charge", "charge"])
+})

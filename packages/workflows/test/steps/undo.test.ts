@@ -128,3 +128,26 @@ stepTest("an undo inside a saved race, which a replay would lose, is reported", 
   assert.lengthOf(world.reports, 1)
   assert.include(world.reports[0], "a replay loses its undo")
 })
+
+for (const state of ["failed", "interrupted"]) {
+  stepTest(
+    `an undo that waits in a ${state} workflow backs off, and no other overtakes it`,
+    function* (world) {
+      const wait = Step.wait(DurableDeferred.make("confirmation"), { timeout: "5 seconds" })
+      const undo = Effect.all([world.note("ask"), wait, world.note("refund")])
+      const end = state === "failed" ? Effect.fail("no stock") : sleep("1 hour")
+      yield* world.start(
+        Effect.all([undoable(world, "reserve"), Step.make("pay", Effect.void, { undo }), end])
+      )
+      yield* pass("100 millis")
+      if (state === "interrupted") yield* world.interrupt
+      yield* pass("10 seconds")
+
+      assert.strictEqual(yield* world.state, state)
+      // The backoffs are 1, 2 and 4 seconds, minus up to a quarter, so the fourth attempt is past the
+      // deadline.
+      assert.deepEqual(world.events, ["reserve", "ask", "ask", "ask", "ask", "refund", "undo reserve"])
+      assert.deepEqual(world.reports, [])
+    }
+  )
+}

@@ -51,12 +51,14 @@ const make = Effect.fnUntraced(function* (logs: LogCapture.LogCapture) {
 
   const stopRunner = ScopedRef.set(runner, Effect.succeed(Context.empty() as Context.Context<Services>))
 
-  /** Replaces the runner with one that has this code. `replacements` changes the state machine's methods. */
-  const deploy = (code: Code, replacements: Partial<ClusterMachine["Service"]> = {}) => {
-    const app = Layer.merge(
-      Order.toLayer(() => Effect.map(code, String)),
-      RaftWorkflows.layer
-    ).pipe(
+  /**
+   * Replaces the runner with one that has this workflow. `replacements` changes the state machine's methods.
+   */
+  const deployLayer = (
+    workflow: Layer.Layer<never, never, WorkflowEngine>,
+    replacements: Partial<ClusterMachine["Service"]> = {}
+  ) => {
+    const app = Layer.merge(workflow, RaftWorkflows.layer).pipe(
       Layer.provideMerge(RaftRunner.layerMemory),
       Layer.provide([
         recordReports,
@@ -66,6 +68,13 @@ const make = Effect.fnUntraced(function* (logs: LogCapture.LogCapture) {
     )
     return Effect.andThen(stopRunner, ScopedRef.set(runner, Layer.build(Layer.fresh(app))))
   }
+
+  /** Deploys `Order` with this code. */
+  const deploy = (code: Code, replacements?: Partial<ClusterMachine["Service"]>) =>
+    deployLayer(
+      Order.toLayer(() => Effect.map(code, String)),
+      replacements
+    )
 
   /** Runs a call on the current runner. */
   const call = <A, E>(effect: Effect.Effect<A, E, Services>) =>
@@ -91,6 +100,7 @@ const make = Effect.fnUntraced(function* (logs: LogCapture.LogCapture) {
     logs,
     note: (event: string) => Effect.sync(() => void events.push(event)),
     deploy,
+    deployLayer,
     stopRunner,
     call,
     operate,

@@ -11,6 +11,7 @@ import type { ClusterState } from "../machine/ClusterState.ts"
 import type { Request } from "../machine/Message.ts"
 import type { Messages } from "../machine/Messages.ts"
 import * as Actions from "../workflows/Actions.ts"
+import { isBlocked, outcomeOf } from "../workflows/Outcome.ts"
 import * as CompensationNotes from "./CompensationNotes.ts"
 import { checkNotLapsed } from "./Lapses.ts"
 import * as Marks from "./Marks.ts"
@@ -31,12 +32,13 @@ export const retry = (
 ): Actions.Refusal | undefined => {
   const { messages } = state
   const options = makeOptions(messages, { force, machineVersion: meta.machineVersion })
+  const keepsNote = onlyContinues(run, meta.machineVersion)
   const refusal = Actions.retry(state, run, meta, options)
   if (refusal !== undefined) return refusal
 
   // The operator has accepted these two risks. If the workflow fails again, only new ones need `force`.
   const note = CompensationNotes.noteOf(messages, run)
-  if (note !== undefined) messages.remove(note)
+  if (note !== undefined && !keepsNote) messages.remove(note)
   Marks.remove(messages, run, "lapsed")
   return undefined
 }
@@ -49,6 +51,13 @@ export const childrenToRetry = (
   nowMillis: number
 ): ReadonlyArray<string> | Actions.Refusal =>
   Actions.childrenToRetry(state, run, nowMillis, makeOptions(state.messages, choices))
+
+/**
+ * Whether the retry merely continues a blocked run. If a release could not decode its payload halfway through
+ * its compensations, the replay meets the same failure, and finishes them. So its note is no risk.
+ */
+const onlyContinues = (run: Request, machineVersion: number): boolean =>
+  machineVersion >= 3 && isBlocked(outcomeOf(run))
 
 const makeOptions = (messages: Messages, choices: Choices): Actions.RetryOptions => ({
   force: choices.force,
@@ -74,7 +83,7 @@ const check = (
   const risk =
     checkNotLapsed(messages, run) ??
     Actions.checkNoCompensatingStep(messages, run) ??
-    CompensationNotes.checkNoOwnNote(messages, run) ??
+    (onlyContinues(run, machineVersion) ? undefined : CompensationNotes.checkNoOwnNote(messages, run)) ??
     CompensationNotes.checkNoNoteOfStarters(messages, run)
   if (risk !== undefined) return risk
   return machineVersion >= 3 ? CompensationNotes.checkNoLostStarter(messages, run) : undefined

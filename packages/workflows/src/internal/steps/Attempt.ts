@@ -12,6 +12,7 @@ import * as Exit from "effect/Exit"
 import * as Option from "effect/Option"
 import type { Scope } from "effect/Scope"
 import { WorkflowInstance } from "effect/workflow/WorkflowEngine"
+import { type Execution, isEnding } from "../workflows/Execution.ts"
 import type { Kind } from "./Kinds.ts"
 import type { Policy } from "./StepOptions.ts"
 
@@ -35,7 +36,8 @@ export interface Failure {
 export type Outcome<A, E> = { readonly _tag: "Result"; readonly exit: Exit.Exit<A, E> } | Failure
 
 export const run = Effect.fnUntraced(function* <A, E, R>(
-  step: Step<A, E, R>
+  step: Step<A, E, R>,
+  execution: Execution
 ): Effect.fn.Return<Outcome<A, E>, never, Exclude<R, Scope> | WorkflowInstance> {
   const { timeoutMillis } = step.policy
   const instance = yield* WorkflowInstance
@@ -46,9 +48,7 @@ export const run = Effect.fnUntraced(function* <A, E, R>(
     return { _tag: "Failure", error: new Cause.TimeoutError(`it timed out after ${timeoutMillis / 1000} s`) }
   }
 
-  // Code that suspends the step, as a wait for a deferred does, ends with an interruption. That is not a
-  // failed attempt.
-  if (instance.suspended) return yield* Effect.interrupt
+  if (instance.suspended) return yield* handleSuspension(instance, execution)
 
   // `PermanentFailure` and `RetryAfter` come before the declared errors, whose Schema may match them too.
   const error = Cause.squash(exit.cause)
@@ -63,3 +63,20 @@ export const run = Effect.fnUntraced(function* <A, E, R>(
   reportDefects(yield* OnDefect, `The step "${step.name}" of ${instance.workflow._tag}`, exit.cause)
   return { _tag: "Failure", error }
 })
+
+/**
+ * Code that suspends its step, as a wait for a child does, usually suspends the workflow too. But a workflow
+ * that is ending can't be suspended: Effect would go on to its other compensations, and then replay it at
+ * once, in an endless loop. There the attempt fails instead, so the next one looks again after a backoff.
+ */
+const handleSuspension = (
+  stepInstance: WorkflowInstance["Service"],
+  execution: Execution
+): Effect.Effect<Failure> =>
+  Effect.suspend(() => {
+    // An abandoned step is left to the next runner (see `Abandonment.ts`).
+    if (!isEnding(execution) || stepInstance.abandoned) return Effect.interrupt
+    stepInstance.suspended = false
+    const error = new Error("it is still waiting for a child, a job, a timer or a signal")
+    return Effect.succeed({ _tag: "Failure", error })
+  })

@@ -5,6 +5,10 @@
  * A step stops for an interrupt or a deletion by _suspending_: it ends without a result, and Effect decides
  * what becomes of the workflow. The step's caller is the workflow's fiber that waits for it
  * (`StepCaller.ts`).
+ *
+ * An attempt begins only while the runner holds the lock on the workflow's shard. Suppose that its process is
+ * frozen during a backoff, and another runner takes the order over and refunds it. When the first one
+ * continues, its backoff is over before it learns that the lock is lost, and it would charge again.
  */
 import { ErrorText } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
@@ -27,8 +31,9 @@ export const run = Effect.fnUntraced(function* <A, E, R>(
 ): Effect.fn.Return<A, E, Exclude<R, Scope.Scope> | WorkflowInstance> {
   const { execution, runner } = surroundings
   const planRetry = Retries.makePlanner(step.policy)
-  const attempt = Attempt.run(step)
+  const attempt = Attempt.run(step, execution)
 
+  yield* runner.awaitLock
   while (true) {
     const outcome = yield* step.kind === "Abortable" ? unlessInterrupted(attempt, execution) : attempt
     if (outcome._tag === "Result") return yield* outcome.exit
@@ -45,7 +50,10 @@ export const run = Effect.fnUntraced(function* <A, E, R>(
     }
     yield* logRetry(runner, step.name, retry, error)
 
-    const pause = Effect.andThen(Effect.sleep(retry.waitMillis), stopIfDeleted(runner, step.name))
+    const pause = Effect.sleep(retry.waitMillis).pipe(
+      Effect.andThen(stopIfDeleted(runner, step.name)),
+      Effect.andThen(runner.awaitLock)
+    )
     yield* mayGiveUp(step.kind) ? unlessInterrupted(pause, execution) : pause
   }
 })

@@ -18,11 +18,13 @@ import * as Workflow from "effect/workflow/Workflow"
 import { WorkflowInstance } from "effect/workflow/WorkflowEngine"
 import { block } from "../workflows/Blocking.ts"
 import { type Execution, isEnding } from "../workflows/Execution.ts"
+import { describeUnsavedResult } from "../workflows/Outcome.ts"
 import * as AttemptLoop from "./AttemptLoop.ts"
 import { type Kind, mayGiveUp, toKind } from "./Kinds.ts"
 import { StepKind } from "./StepEngine.ts"
 import type { Policy } from "./StepOptions.ts"
 import { activityNamed, currentSurroundings, type Surroundings } from "./StepRunner.ts"
+import { isUnsavedResult } from "./UnsavedResults.ts"
 
 /** What the activity of a step, or of an undo, is made of. */
 interface Work<R> {
@@ -49,7 +51,9 @@ export const run = Effect.fnUntraced(function* <R>(step: Definition<R>) {
 
   if (undo !== undefined) return yield* runWithUndo(activity, toUndoWork(step, undo), surroundings)
   if (mayGiveUp(kind)) return yield* activity
-  return yield* Effect.tapDefect(activity, (defect) => blockWorkflow(step.name, defect, surroundings))
+  return yield* Effect.tapDefect(activity, (defect) =>
+    isUnsavedResult(defect) ? blockWorkflow(step.name, defect, surroundings) : Effect.void
+  )
 })
 
 const toUndoWork = <R>({ name, policy }: Work<R>, undo: Effect.Effect<unknown, unknown, R>): Work<R> => ({
@@ -112,11 +116,10 @@ const reportIfNested = Effect.fnUntraced(function* (name: string, execution: Exe
 })
 
 /**
- * Makes the workflow wait for an operator, because a step that must finish has died. Its attempts never die,
- * but its activity does if the result can't be encoded or is too large. The work is done by then, so the
- * workflow must not fail and undo the other steps. No release can repair that defect, because it is saved. So
- * a workflow that can no longer be retried is not blocked: if it is ending, it gets the defect, and an
- * interrupt ends it.
+ * Makes the workflow wait for an operator, because a step that must finish has died of an unsaved result
+ * (`UnsavedResults.ts`). The work is done by then, so the workflow must not fail and undo the other steps. No
+ * release can repair that defect, because it is saved. So a workflow that can no longer be retried is not
+ * blocked: if it is ending, it gets the defect, and an interrupt ends it.
  */
 const blockWorkflow = Effect.fnUntraced(function* (
   name: string,
@@ -125,7 +128,7 @@ const blockWorkflow = Effect.fnUntraced(function* (
 ) {
   if (isEnding(execution)) return
   if (yield* runner.hasInterrupt) return yield* suspendForInterrupt
-  const reason = `the step "${name}" has run, but has no result: ${ErrorText.describeError(defect)}`
+  const reason = `${describeUnsavedResult(name)}: ${ErrorText.describeError(defect)}`
   return yield* block(execution, reason)
 })
 

@@ -7,44 +7,51 @@
  *
  * Plain activities are left alone. The wrapper also provides the `StepRunner` to each workflow.
  */
+import type { Sharding } from "effect/cluster/Sharding"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import type * as Workflow from "effect/workflow/Workflow"
-import { WorkflowEngine, WorkflowInstance } from "effect/workflow/WorkflowEngine"
+import { WorkflowEngine } from "effect/workflow/WorkflowEngine"
 import type { ClusterMachine } from "../../ClusterMachine.ts"
 import type { LocalRunner } from "../storage/LocalRunner.ts"
-import { aroundWorkflows } from "../workflows/EngineWrappers.ts"
+import { aroundActivity, aroundWorkflows } from "../workflows/EngineWrappers.ts"
+import { despiteInterrupt } from "../workflows/FinalizerCalls.ts"
 import { type Kind, mayGiveUp } from "./Kinds.ts"
 import * as StepCaller from "./StepCaller.ts"
 import * as StepRunner from "./StepRunner.ts"
+import * as UnsavedResults from "./UnsavedResults.ts"
 
 /** The annotation that marks an activity as a step. */
 export class StepKind extends Context.Service<StepKind, Kind>()("@effect-raft/workflows/StepKind") {}
 
-export const layer: Layer.Layer<WorkflowEngine, never, WorkflowEngine | ClusterMachine | LocalRunner> =
-  Layer.effect(
-    WorkflowEngine,
-    Effect.gen(function* () {
-      const inner = yield* WorkflowEngine
-      const runner = yield* StepRunner.make
-      return WorkflowEngine.of({
-        ...inner,
-        register: aroundWorkflows(inner, (body) =>
-          Effect.provideService(body, StepRunner.CurrentRunner, runner)
-        ),
-        activityExecute: (activity, attempt) => {
-          const kind = Context.getOrUndefined(activity.annotations, StepKind)
-          const isPlainActivity = kind === undefined
-          if (isPlainActivity) return inner.activityExecute(activity, attempt)
+export const layer: Layer.Layer<
+  WorkflowEngine,
+  never,
+  WorkflowEngine | ClusterMachine | LocalRunner | Sharding
+> = Layer.effect(
+  WorkflowEngine,
+  Effect.gen(function* () {
+    const inner = yield* WorkflowEngine
+    const runner = yield* StepRunner.make
+    return WorkflowEngine.of({
+      ...inner,
+      register: aroundWorkflows(inner, (body) =>
+        Effect.provideService(body, StepRunner.CurrentRunner, runner)
+      ),
+      activityExecute: (activity, attempt) => {
+        const kind = Context.getOrUndefined(activity.annotations, StepKind)
+        const isPlainActivity = kind === undefined
+        if (isPlainActivity) return inner.activityExecute(activity, attempt)
 
-          const execute = StepCaller.call(activity, (step) => inner.activityExecute(step, attempt))
-          if (mayGiveUp(kind)) return execute
-          return finishDespiteInterrupt(execute, runner, { name: activity.name, attempt })
-        }
-      })
+        const sendRequest = (step: typeof activity) => inner.activityExecute(step, attempt)
+        if (mayGiveUp(kind)) return StepCaller.call(activity, sendRequest)
+        const execute = StepCaller.call(aroundActivity(activity, UnsavedResults.markDefect), sendRequest)
+        return finishDespiteInterrupt(execute, runner, { name: activity.name, attempt })
+      }
     })
-  )
+  })
+)
 
 /**
  * Executes a step that must finish. Suppose that a runner crashes during a charge, and the workflow has an
@@ -60,18 +67,6 @@ const finishDespiteInterrupt = Effect.fnUntraced(function* <A, E, R>(
   const result = yield* execute
   const isStoppedByInterrupt = result._tag === "Suspended" && (yield* runner.hasInterrupt)
   if (!isStoppedByInterrupt) return result
-  const hasBegun = yield* runner.hasActivity(activity)
-  return hasBegun ? yield* asCompensation(execute) : result
+  const isUnfinished = yield* runner.isUnfinished(activity)
+  return isUnfinished ? yield* despiteInterrupt(execute) : result
 })
-
-/**
- * Makes the engine take a step for a compensation, which it executes despite an interrupt. Its
- * `activityExecute` refuses new work only if `!instance.interrupted`, a flag that Effect sets just before the
- * compensations. We set it on a copy, so that the workflow's other steps are still refused.
- *
- * If Effect changes that rule, the test of "an interrupt and a change of runner" fails.
- */
-const asCompensation = <A, R>(execute: Effect.Effect<A, never, R>) =>
-  WorkflowInstance.use((instance) =>
-    Effect.provideService(execute, WorkflowInstance, { ...instance, interrupted: true })
-  )

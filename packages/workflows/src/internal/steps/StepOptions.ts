@@ -25,7 +25,8 @@ export interface Options<Success extends Schema.Top, Error extends Schema.Top, U
    * `DurableDeferred.raceAll`, where a replay would lose it. Inside a compensation, it is ignored.
    *
    * An undo is attempted until it succeeds, even after a `PermanentFailure`, and the workflow can't end
-   * before that. From `maxAttempts` on, its failures are logged as errors.
+   * before that. From `maxAttempts` on, its failures are logged as errors. If it has to wait for a child, a
+   * job, a timer or a signal, that counts as a failed attempt, and it runs again after the backoff.
    */
   readonly undo?: Effect.Effect<unknown, unknown, UndoServices> | undefined
   /**

@@ -1,11 +1,16 @@
 /**
- * What steps and waits need of their runner: logs, and facts that Effect's engine does not offer, about what
- * `ClusterMachine` has stored for the current workflow. `StepEngine.ts` provides it to each workflow.
+ * What steps and waits need of their runner: logs, its lock, and facts that Effect's engine does not offer,
+ * about what `ClusterMachine` has stored for the current workflow. `StepEngine.ts` provides it to each
+ * workflow.
  *
  * A lookup that fails is logged and repeated until it has an answer. An error would fail the workflow, and a
  * guess could give up a step or accept a late value.
  */
-import { BoundedLog, ErrorText } from "@effect-raft/core/unstable"
+import { BoundedLog, ErrorText, Monotonic } from "@effect-raft/core/unstable"
+import { ShardGroup } from "effect/cluster/ClusterSchema"
+import * as EntityId from "effect/cluster/EntityId"
+import * as ShardId from "effect/cluster/ShardId"
+import { Sharding } from "effect/cluster/Sharding"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
@@ -16,7 +21,7 @@ import { ClusterMachine } from "../../ClusterMachine.ts"
 import type { Request } from "../machine/Message.ts"
 import { LocalRunner } from "../storage/LocalRunner.ts"
 import { CurrentExecution, type Execution } from "../workflows/Execution.ts"
-import { hasDefect, outcomeOfReply } from "../workflows/Outcome.ts"
+import { hasDefect, type Outcome, outcomeOfReply } from "../workflows/Outcome.ts"
 import { activityKey, deferredKey, interruptName, timerKey } from "../workflows/Runs.ts"
 import { workflowPrefix } from "../workflows/WorkflowIndex.ts"
 
@@ -37,12 +42,22 @@ export interface StepRunner {
   readonly hasActivity: (activity: ActivityId) => Lookup<boolean>
   /** Whether a value or a declared error is saved for the activity. A saved defect is not a result. */
   readonly hasResult: (activity: ActivityId) => Lookup<boolean>
+  /**
+   * Whether the activity has begun, and has neither completed nor failed. A failure that `SuspendOnFailure`
+   * has saved as a suspension is a failure too.
+   */
+  readonly isUnfinished: (activity: ActivityId) => Lookup<boolean>
   /** Whether someone has asked to interrupt the workflow. */
   readonly hasInterrupt: Lookup<boolean>
   /** The log's time when the deferred with this name was completed. */
   readonly deferredSavedMillis: (name: string) => Lookup<Option.Option<number>>
   /** The log's time when the timer with this name was saved, which starts it. */
   readonly timerSavedMillis: (name: string) => Lookup<Option.Option<number>>
+  /**
+   * Waits while this runner's lock on the workflow's shard may have expired, by the local clock. Either a
+   * renewal ends the wait, or Effect finds that the lock is lost, and interrupts the workflow's fibers.
+   */
+  readonly awaitLock: Effect.Effect<void, never, WorkflowInstance>
   readonly logWarning: BoundedLog.BoundedLog
   readonly logError: BoundedLog.BoundedLog
 }
@@ -79,11 +94,12 @@ const currentEntity: Lookup<Entity> = WorkflowInstance.useSync(({ executionId, w
 
 export const make = Effect.gen(function* () {
   const cluster = yield* ClusterMachine
-  const { shutdown } = yield* LocalRunner
+  const sharding = yield* Sharding
+  const localRunner = yield* LocalRunner
   const logWarning = BoundedLog.make("Warn")
 
   const askUntilAnswered = <A, E>(query: Effect.Effect<A, E>, primaryKey: string): Effect.Effect<A> =>
-    shutdown.call(query).pipe(
+    localRunner.shutdown.call(query).pipe(
       Effect.tapError(({ cause }) =>
         logWarning(
           "lookup",
@@ -100,15 +116,36 @@ export const make = Effect.gen(function* () {
     return id !== null
   })
 
-  const hasResult = Effect.fnUntraced(function* ({ attempt, name }: ActivityId) {
+  /** Returns `undefined` if the activity has not begun. */
+  const savedOutcome = Effect.fnUntraced(function* ({
+    attempt,
+    name
+  }: ActivityId): Effect.fn.Return<Outcome | undefined, never, WorkflowInstance> {
     const primaryKey = activityKey(yield* currentEntity, name, attempt)
     const id = yield* askUntilAnswered(cluster.RequestWithKey({ primaryKey }), primaryKey)
-    if (id === null) return false
+    if (id === null) return undefined
     const { replies } = yield* askUntilAnswered(cluster.RepliesTo({ ids: [id], all: true }), primaryKey)
     const reply = replies.at(-1)
-    if (reply === undefined) return false
-    const outcome = outcomeOfReply(reply, "activity")
-    return outcome.state === "completed" || (outcome.state === "failed" && !hasDefect(outcome))
+    return reply === undefined ? { state: "running", json: "" } : outcomeOfReply(reply, "activity")
+  })
+
+  const hasResult = Effect.fnUntraced(function* (activity: ActivityId) {
+    const outcome = yield* savedOutcome(activity)
+    return outcome?.state === "completed" || (outcome?.state === "failed" && !hasDefect(outcome))
+  })
+
+  const isUnfinished = Effect.fnUntraced(function* (activity: ActivityId) {
+    const outcome = yield* savedOutcome(activity)
+    return outcome?.state === "running" || outcome?.state === "suspended"
+  })
+
+  const awaitLock = Effect.gen(function* () {
+    const { executionId, workflow } = yield* WorkflowInstance
+    // This must be the shard that Effect's engine computes for the workflow.
+    const entityId = EntityId.make(executionId)
+    const group = Context.get(workflow.annotations, ShardGroup)(entityId)
+    const shard = ShardId.toString(sharding.getShardId(entityId, group))
+    while (!localRunner.holds(shard, yield* Monotonic.currentMillis)) yield* Effect.sleep("100 millis")
   })
 
   const savedMillis = Effect.fnUntraced(function* (keyOf: (entity: Entity) => string) {
@@ -119,9 +156,11 @@ export const make = Effect.gen(function* () {
   const runner: StepRunner = {
     hasActivity: ({ attempt, name }) => isStored((entity) => activityKey(entity, name, attempt)),
     hasResult,
+    isUnfinished,
     hasInterrupt: isStored((entity) => deferredKey(entity, interruptName)),
     deferredSavedMillis: (name) => savedMillis((entity) => deferredKey(entity, name)),
     timerSavedMillis: (name) => savedMillis((entity) => timerKey(entity, name)),
+    awaitLock,
     logWarning,
     logError: BoundedLog.make("Error")
   }

@@ -10,6 +10,7 @@ import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import * as Scope from "effect/Scope"
 import { WorkflowEngine, WorkflowInstance } from "effect/workflow/WorkflowEngine"
+import { CurrentExecution, isEnding } from "./Execution.ts"
 
 export const layer: Layer.Layer<WorkflowEngine, never, WorkflowEngine> = Layer.effect(
   WorkflowEngine,
@@ -28,12 +29,30 @@ export const layer: Layer.Layer<WorkflowEngine, never, WorkflowEngine> = Layer.e
  * So a finalizer's step always gets the flag, since an interrupt may arrive at any moment. The workflow's
  * outcome is already decided, so the flag doesn't change it.
  */
-const executeStep = <A, E, R>(step: Effect.Effect<A, E, R>): Effect.Effect<A, E, R | WorkflowInstance> =>
-  WorkflowInstance.use((instance) => {
-    // An abandoned workflow is left to the next runner, so nothing needs to let its steps through.
-    if (isRunningFinalizers(instance) && !instance.abandoned) instance.interrupted = true
-    return step
-  })
+const executeStep = Effect.fnUntraced(function* <A, E, R>(step: Effect.Effect<A, E, R>) {
+  const instance = yield* WorkflowInstance
+  // An abandoned workflow is left to the next runner, so nothing needs to let its steps through.
+  if (instance.abandoned) return yield* step
+  if (isRunningFinalizers(instance)) {
+    instance.interrupted = true
+    return yield* step
+  }
+  // A step inside a finalizer's step sees the instance of that outer step, whose scope is still open.
+  const execution = yield* CurrentExecution
+  const isInsideFinalizer = execution !== undefined && isEnding(execution)
+  return yield* isInsideFinalizer ? despiteInterrupt(step) : step
+})
+
+/**
+ * Makes the engine execute one step although its workflow has an interrupt. The flag is set on a copy of the
+ * instance, so that nothing else sees it.
+ *
+ * If Effect stops reading the flag, the test of "an interrupt and a change of runner" fails.
+ */
+export const despiteInterrupt = <A, E, R>(step: Effect.Effect<A, E, R>) =>
+  WorkflowInstance.use((instance) =>
+    Effect.provideService(step, WorkflowInstance, { ...instance, interrupted: true })
+  )
 
 /**
  * Effect adds a finalizer to the current `Scope`, which interrupts the child if the parent has the flag. In a

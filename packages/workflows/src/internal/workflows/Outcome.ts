@@ -75,9 +75,23 @@ export const hasDefect = ({ json, state }: Outcome): boolean =>
 /** The name of the error with which a runner suspends a blocked workflow (see `Blocking.ts`). */
 export const blockedErrorName = "WorkflowBlocked"
 
+const blockedPrefix = `[{"_tag":"Die","defect":{"name":"${blockedErrorName}"`
+
 /** Whether the runner has blocked the workflow. If so, no error of a step has ended it. */
-export const isBlocked = ({ json }: Outcome): boolean =>
-  json.startsWith(`[{"_tag":"Die","defect":{"name":"${blockedErrorName}"`)
+export const isBlocked = ({ json }: Outcome): boolean => json.startsWith(blockedPrefix)
+
+/**
+ * How that error's message begins if a step's result could not be saved. The text is stored, and a retry
+ * finds the step by it, so it must never change.
+ */
+export const describeUnsavedResult = (stepName: string): string =>
+  `the step "${stepName}" has run, but has no result`
+
+/** Whether the workflow is blocked because the result of this step could not be saved. */
+export const isBlockedByStep = ({ json }: Outcome, stepName: string): boolean => {
+  const withoutClosingQuote = JSON.stringify(describeUnsavedResult(stepName)).slice(0, -1)
+  return json.startsWith(`${blockedPrefix},"message":${withoutClosingQuote}`)
+}
 
 /** The text between a prefix and a suffix. It does not check that they are there. */
 const unwrap = (json: string, prefix: string, suffix = "}"): string =>
