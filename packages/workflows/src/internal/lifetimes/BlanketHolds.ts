@@ -3,8 +3,8 @@
  * workflow that may be its child.
  *
  * Each hold is stored as a bookkeeping request (see `Bookkeeping.ts`). Snapshots of earlier releases contain
- * that form, so it can't change. Only `encode` and `decode` know which field of the request stores what, and
- * the other files see a {@link BlanketHold}.
+ * that form, so it can't change. Only this file knows which field of the request stores what, and the other
+ * files see a {@link BlanketHold}.
  */
 import { type Request, Tags } from "../machine/Message.ts"
 import type { Messages } from "../machine/Messages.ts"
@@ -19,16 +19,13 @@ export type Phase = "Waiting" | "Replaying" | "Idle"
 export interface BlanketHold {
   /** The current run of the workflow that has this hold. */
   readonly holder: Request
-  /**
-   * The id that the holder's run had when the hold was added, under which the hold is stored. It differs from
-   * `holder.id` once a restart has replaced that run.
-   */
-  readonly originalRunId: string
+  /** The primary key under which the hold is stored. */
+  readonly key: string
   readonly phase: Phase
   /** The hold _covers_, and so keeps, every workflow that has ended at or before this time. */
   readonly coversUntilMillis: number
-  /** The holder's executions up to this delivery index are old ones (see `Upgrade.ts`). */
-  readonly lastOldDelivery: number
+  /** Whether the holder's latest execution had already begun when the hold was added. */
+  readonly isExecutionOld: boolean
 }
 
 // --- the stored form ------------------------------------------------------------------------------------
@@ -40,39 +37,53 @@ const entityType = "Workflow/-/Upgrade"
 const entityIdOf: Readonly<Record<Phase, string>> = { Waiting: "waiting", Replaying: "replaying", Idle: "" }
 const phaseOf: Readonly<Record<string, Phase>> = { waiting: "Waiting", replaying: "Replaying", "": "Idle" }
 
-const encode = (hold: BlanketHold) => ({
-  parent: hold.holder.primaryKey,
-  primaryKey: keyPrefix + hold.originalRunId,
-  entityId: entityIdOf[hold.phase],
-  endedMillis: hold.coversUntilMillis,
-  position: hold.lastOldDelivery
-})
-
-/** The holder is always found, because deleting a workflow also deletes its hold. */
-const decode = (messages: Messages, stored: Request): BlanketHold => ({
-  holder: messages.withKey(stored.parent)!,
-  originalRunId: stored.primaryKey!.slice(keyPrefix.length),
-  phase: phaseOf[stored.entityId]!,
-  coversUntilMillis: stored.endedMillis!,
-  lastOldDelivery: stored.position
-})
+/**
+ * The holder is always found, because deleting a workflow also deletes its hold.
+ *
+ * The stored `position` is the bound that the holder's delivery index must exceed for its execution to be
+ * new. It starts as that index itself. A timer, an approval or a retry gives the holder a higher index (see
+ * `Message.ts`), and so ends `isExecutionOld` without a change to the hold.
+ */
+const decode = (messages: Messages, stored: Request): BlanketHold => {
+  const holder = messages.withKey(stored.parent)!
+  return {
+    holder,
+    key: stored.primaryKey!,
+    phase: phaseOf[stored.entityId]!,
+    coversUntilMillis: stored.endedMillis!,
+    isExecutionOld: holder.position <= stored.position
+  }
+}
 
 // --- changes --------------------------------------------------------------------------------------------
 
-export const add = (messages: Messages, hold: BlanketHold): void => {
-  const { shard } = hold.holder
-  Bookkeeping.addWithPosition(messages, { shard, entityType, tag: Tags.blanketHold, ...encode(hold) })
+/** Adds a hold, for which the holder's latest execution is old. */
+export const add = (
+  messages: Messages,
+  { coversUntilMillis, holder, phase }: Pick<BlanketHold, "coversUntilMillis" | "holder" | "phase">
+): void =>
+  Bookkeeping.addWithPosition(messages, {
+    shard: holder.shard,
+    entityType,
+    entityId: entityIdOf[phase],
+    tag: Tags.blanketHold,
+    primaryKey: keyPrefix + holder.id,
+    parent: holder.primaryKey,
+    endedMillis: coversUntilMillis,
+    position: holder.position
+  })
+
+/** Moves the hold to the end of this phase. Entering `Replaying` also ends `isExecutionOld`. */
+export const setPhase = (messages: Messages, { holder, key }: BlanketHold, phase: Phase): void => {
+  const stored = messages.withKey(key)!
+  // The upgrade's replay is the only new execution that keeps the holder's delivery index (see
+  // `Messages.wake`). The index can't rise above the bound, so the bound drops below the index.
+  const position = phase === "Replaying" ? holder.position - 1 : stored.position
+  messages.replace({ ...stored, entityId: entityIdOf[phase], position })
 }
 
-/** Stores a changed hold, which then comes last in its phase. */
-export const update = (messages: Messages, hold: BlanketHold): void =>
-  messages.replace({ ...storedRequestOf(messages, hold), ...encode(hold) })
-
-export const remove = (messages: Messages, hold: BlanketHold): void =>
-  messages.remove(storedRequestOf(messages, hold))
-
-const storedRequestOf = (messages: Messages, hold: BlanketHold): Request =>
-  messages.withKey(encode(hold).primaryKey)!
+export const remove = (messages: Messages, { key }: BlanketHold): void =>
+  messages.remove(messages.withKey(key)!)
 
 // --- lookups --------------------------------------------------------------------------------------------
 
@@ -84,6 +95,7 @@ export const withHolder = (messages: Messages, run: Request): BlanketHold | unde
   return stored === undefined ? undefined : decode(messages, stored)
 }
 
+/** The hold that was added for the run with this id. A restart may have replaced that run since. */
 export const withOriginalRunId = (messages: Messages, runId: string): BlanketHold | undefined => {
   const stored = messages.withKey(keyPrefix + runId)
   return stored === undefined ? undefined : decode(messages, stored)

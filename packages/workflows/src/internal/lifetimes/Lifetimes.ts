@@ -24,9 +24,10 @@
  * 2. A workflow expires `keepFinished` after its last message, unless it has a job in a queue, a defect has
  *    ended it, or it has an unfinished parent. If it has a failed parent, whose retry would ask for it again,
  *    it stays until that parent expires too.
- * 3. A workflow from before version 2 may lack links to its children. Until it has been replayed, its blanket
- *    hold keeps every workflow that had ended when it stopped (`Upgrade.ts`). From version 3 on, the hold of
- *    a failed workflow ends after `keepFinished` (`Lapses.ts`).
+ * 3. A workflow from before version 2 may lack links to its children. So it gets a _blanket hold_, which
+ *    names no child, but _covers_ every workflow that had ended when it stopped. A covered workflow does not
+ *    expire. The blanket hold ends when a replay has stored the links (`Upgrade.ts`) or, from version 3 on,
+ *    `keepFinished` after its workflow has failed (`Lapses.ts`).
  *
  * A defect keeps a workflow for an operator, because a bug may have stopped it between charging and shipping.
  * A declared error doesn't: a declined card is an ordinary result, and such results would fill the memory.
@@ -65,9 +66,12 @@ export const expiry =
     const isCovered = (run: Request): boolean => BlanketHolds.covers(BlanketHolds.newest(messages), run)
     if (isCovered(request)) return keep
 
-    // Rule 2. A failed parent that is covered must stay, and so must its child.
+    // Rule 2.
     const decision = decideWithParents(context, request, (run) => allParentsOf(messages, run))
-    return decision._tag === "Expire" && decision.requests.some(isCovered) ? keep : decision
+    if (decision._tag === "Keep") return keep
+
+    // Rule 3 again, for the failed parents that would expire too. If one must stay, so must its child.
+    return decision.requests.some(isCovered) ? keep : decision
   }
 
 /**

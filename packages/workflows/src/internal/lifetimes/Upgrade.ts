@@ -13,16 +13,14 @@
  * 3. It removes the blanket hold when that replay has suspended again. A failed holder is not replayed until
  *    an operator retries it, so its hold may lapse first (see `Lapses.ts`).
  *
- * A runner _executes_ a run each time the run is delivered to it, and `position` is the delivery index of the
- * latest execution (see `Message.ts`). An execution is _old_ if it had begun when the hold was added. It may
- * have asked for a child without storing a link, so only a later execution counts for step 3.
- *
  * Each command does only a little of this. Visiting all workflows at once could block the nodes for longer
  * than an election timeout. And a runner reads its messages in order, so if all holders were woken at once,
- * new workflows, approvals and timers would wait for all the replays.
+ * new workflows, approvals and timers would wait for all the replays. So each hold has a _phase_, which says
+ * where it is in the queue for step 2 (see {@link nextPhase}).
  *
- * The version's `migrate` can't do even the first batch, because a node also runs `migrate` on its live
- * state, to answer a new query before the switch.
+ * Step 1 begins with the first command after the switch of versions. It can't begin in `migrate`, the
+ * function that converts a state machine's state for a new version: a node also calls that on its live state
+ * before the switch, to answer a query of the new version, and would then differ from the other nodes.
  */
 import type { ApplyMeta } from "@effect-raft/core/StateMachine"
 import type { ClusterState } from "../machine/ClusterState.ts"
@@ -30,6 +28,7 @@ import type { Moment, Request } from "../machine/Message.ts"
 import type { Messages } from "../machine/Messages.ts"
 import { outcomeOf } from "../workflows/Outcome.ts"
 import * as BlanketHolds from "./BlanketHolds.ts"
+import type { BlanketHold, Phase } from "./BlanketHolds.ts"
 import { canRunAgain } from "./Lifetimes.ts"
 
 // Stored logs are replayed with these numbers, so changing one needs a new version of `ClusterMachine`.
@@ -42,45 +41,18 @@ const replayTimeoutMillis = 10_000
 
 /** Does the next part of steps 1 and 2, if any is left. */
 export const advance = (state: ClusterState, now: ApplyMeta): void => {
+  const { messages } = state
   addNextHolds(state, now)
-  freeReplayPlaces(state.messages, now)
-  wakeNextHolders(state.messages, now)
+
+  // The replays that are over give up their places first, so that waiting holders can take them.
+  for (const hold of BlanketHolds.inPhase(messages, "Replaying")) advanceHold(messages, hold, now)
+  const freePlaces = maxReplays - BlanketHolds.inPhase(messages, "Replaying").length
+  for (const hold of BlanketHolds.inPhase(messages, "Waiting", freePlaces)) advanceHold(messages, hold, now)
 }
 
-/** Step 3. Call this when the request with this id has got a reply. */
-export const handleReply = (messages: Messages, requestId: string, now: ApplyMeta): void => {
-  const hold = findHold(messages, requestId, now.machineVersion)
-  if (hold === undefined) return
-  const { holder, lastOldDelivery } = hold
-  switch (outcomeOf(holder).state) {
-    case "running":
-    case "failed":
-      // The holder may not have asked for all its children yet.
-      return
-    case "completed":
-    case "interrupted":
-      return BlanketHolds.remove(messages, hold)
-    case "suspended": {
-      BlanketHolds.remove(messages, hold)
-      // After an old execution, the holder starts over with a new hold, and so is woken once more.
-      const wasOldExecution = holder.position <= lastOldDelivery
-      if (wasOldExecution) addHold(messages, holder, now)
-    }
-  }
-}
+// --- step 1: add the holds ------------------------------------------------------------------------------
 
-/** Version 2 misses the hold of a workflow whose run a restart has replaced, and so keeps that hold. */
-const findHold = (
-  messages: Messages,
-  requestId: string,
-  machineVersion: number
-): BlanketHolds.BlanketHold | undefined => {
-  if (machineVersion < 3) return BlanketHolds.withOriginalRunId(messages, requestId)
-  const [request] = messages.withIds([requestId])
-  return request === undefined ? undefined : BlanketHolds.withHolder(messages, request)
-}
-
-/** Step 1, for the next batch of workflows. The batches go from the newest workflow to the oldest. */
+/** Visits the next batch of workflows. The batches go from the newest workflow to the oldest. */
 const addNextHolds = (state: ClusterState, now: Moment): void => {
   const { messages, upgrade } = state
   if (upgrade._tag === "AllHoldsAdded") return
@@ -98,36 +70,64 @@ const addNextHolds = (state: ClusterState, now: Moment): void => {
 const addHold = (messages: Messages, holder: Request, now: Moment): void =>
   BlanketHolds.add(messages, {
     holder,
-    originalRunId: holder.id,
     phase: isSuspended(holder) ? "Waiting" : "Idle",
     // A holder that is running has not stopped yet, and may have asked for any workflow up to now.
-    coversUntilMillis: holder.endedMillis ?? now.timestampMillis,
-    lastOldDelivery: holder.position
+    coversUntilMillis: holder.endedMillis ?? now.timestampMillis
   })
 
-/** Takes the holders whose replays have ended, or take too long, out of the phase `Replaying`. */
-const freeReplayPlaces = (messages: Messages, now: Moment): void => {
-  for (const hold of BlanketHolds.inPhase(messages, "Replaying")) {
-    const hasEnded = hold.holder.endedMillis !== null
-    const takesTooLong = now.timestampMillis >= hold.holder.openedMillis + replayTimeoutMillis
-    if (hasEnded || takesTooLong) BlanketHolds.update(messages, { ...hold, phase: "Idle" })
-  }
-}
-
-/** Step 2, for as many waiting holders as `maxReplays` allows. */
-const wakeNextHolders = (messages: Messages, now: ApplyMeta): void => {
-  const freePlaces = maxReplays - BlanketHolds.inPhase(messages, "Replaying").length
-  for (const hold of BlanketHolds.inPhase(messages, "Waiting", freePlaces)) {
-    const { holder } = hold
-    if (isSuspended(holder)) {
-      // `wake` begins a new execution, but leaves `position` as it is. So only lower indexes are still old.
-      BlanketHolds.update(messages, { ...hold, phase: "Replaying", lastOldDelivery: holder.position - 1 })
-      messages.wake(holder, now)
-    } else {
-      // Something else, such as a timer, has woken the holder meanwhile.
-      BlanketHolds.update(messages, { ...hold, phase: "Idle" })
-    }
-  }
-}
-
 const isSuspended = (run: Request): boolean => outcomeOf(run).state === "suspended"
+
+// --- step 2: wake the holders ---------------------------------------------------------------------------
+
+/** Moves a hold to its next phase, and wakes the holder if that phase is `Replaying`. */
+const advanceHold = (messages: Messages, hold: BlanketHold, now: ApplyMeta): void => {
+  const phase = nextPhase(hold, now)
+  if (phase === hold.phase) return
+  BlanketHolds.setPhase(messages, hold, phase)
+  if (phase === "Replaying") messages.wake(hold.holder, now)
+}
+
+/** A hold goes from `Waiting` through `Replaying` to `Idle`, unless step 3 removes it on the way. */
+const nextPhase = ({ holder, phase }: BlanketHold, now: Moment): Phase => {
+  switch (phase) {
+    case "Waiting":
+      // Something else, such as a timer, may have woken the holder meanwhile.
+      return isSuspended(holder) ? "Replaying" : "Idle"
+    case "Replaying": {
+      const hasEnded = holder.endedMillis !== null
+      const takesTooLong = now.timestampMillis >= holder.openedMillis + replayTimeoutMillis
+      return hasEnded || takesTooLong ? "Idle" : "Replaying"
+    }
+    case "Idle":
+      return "Idle"
+  }
+}
+
+// --- step 3: remove the holds ---------------------------------------------------------------------------
+
+/** Call this when the request with this id has got a reply. */
+export const handleReply = (messages: Messages, requestId: string, now: ApplyMeta): void => {
+  const hold = findHold(messages, requestId, now.machineVersion)
+  if (hold === undefined) return
+  switch (outcomeOf(hold.holder).state) {
+    case "running":
+    case "failed":
+      // The holder may not have asked for all its children yet.
+      return
+    case "completed":
+    case "interrupted":
+      return BlanketHolds.remove(messages, hold)
+    case "suspended":
+      BlanketHolds.remove(messages, hold)
+      // If the holder was already running when it got its hold, it may have asked for a child before links
+      // were stored. So it starts over with a new hold, and waits for a replay from its beginning.
+      if (hold.isExecutionOld) addHold(messages, hold.holder, now)
+  }
+}
+
+/** Version 2 misses the hold of a workflow whose run a restart has replaced, and so keeps that hold. */
+const findHold = (messages: Messages, requestId: string, machineVersion: number): BlanketHold | undefined => {
+  if (machineVersion < 3) return BlanketHolds.withOriginalRunId(messages, requestId)
+  const [request] = messages.withIds([requestId])
+  return request === undefined ? undefined : BlanketHolds.withHolder(messages, request)
+}
