@@ -89,3 +89,61 @@ it("a second restart still covers a marked grandchild that is older than its rep
     value: { reason: expect.stringContaining("receipt was deleted") as unknown }
   })
 })
+
+const restartOrder = { _tag: "RetryWorkflow", id: "order", fromStart: true } as const
+
+it.each([
+  { version: 2, asker: undefined, state: "running" },
+  { version: 3, asker: undefined, state: "failed" },
+  { version: 3, asker: "receipt", state: "failed" },
+  { version: 3, asker: "order", state: "running" }
+])(
+  "in version $version, if the first request for the marked child has the parent $asker, a second restart leaves the order $state",
+  ({ asker, state, version }) => {
+    const { apply, ask, stateOf, stop, store } = setUpRestart(version)
+    ask("receipt")
+    store("charge", completed, asker)
+    ask("charge", "order")
+    stop("order", failed(bug))
+    apply(restartOrder)
+    assert.strictEqual(stateOf("order"), state)
+  }
+)
+
+it("a second restart needs force if someone else has asked first for a marked grandchild", () => {
+  const { apply, ask, stateOf, stop, store } = setUp()
+  const payAndFail = () => {
+    ask("payment", "order")
+    store("charge", completed, "payment")
+    stop("payment", completed)
+    stop("order", failed(bug))
+  }
+  ask("order")
+  payAndFail()
+  apply(restartOrder)
+  store("charge", completed)
+  payAndFail()
+
+  expect(apply(restartOrder)).toMatchObject({
+    value: { reason: expect.stringContaining("someone else started a child of Order payment") as unknown }
+  })
+  apply({ ...restartOrder, force: true })
+  assert.strictEqual(stateOf("order"), "running")
+})
+
+it("as the guide warns, a restart repeats an expired workflow that a completed child had detached", () => {
+  const { apply, ask, expire, pass, stateOf, stop } = setUp()
+  ask("order")
+  ask("checkout", "order")
+  ask("payout", "checkout", { detached: true })
+  for (const id of ["payout", "checkout"]) stop(id, completed)
+  stop("order", failed(bug))
+  pass()
+  assert.deepStrictEqual(expire(), ["checkout", "order"])
+
+  apply(restartOrder)
+  ask("checkout", "order")
+  assert.strictEqual(stateOf("checkout"), "running")
+  ask("payout", "checkout", { detached: true })
+  assert.strictEqual(stateOf("payout"), "running")
+})

@@ -23,6 +23,10 @@ const endings: Record<string, (machine: Machine) => void> = {
     compensate(machine)
     machine.pass()
     assert.notInclude(machine.expire(), "order")
+  },
+  "has expired, and its key is in use again": (machine) => {
+    endings["has expired"]!(machine)
+    machine.store("order", completed)
   }
 }
 

@@ -14,6 +14,7 @@
  * - If someone tries to start the deleted workflow, that call dies with `WorkflowDeleted`.
  * - Any other request, such as a late approval, is dropped.
  */
+import type { ApplyMeta } from "@effect-raft/core/StateMachine"
 import type { ClusterState } from "../machine/ClusterState.ts"
 import {
   isSettled,
@@ -33,17 +34,17 @@ import * as Tombstones from "./Tombstones.ts"
 
 /**
  * Replaces a workflow and its steps with a tombstone, or changes nothing and returns why not. Its children
- * stay. `force` allows the deletion of a workflow that is running or suspended.
+ * stay. `force` allows the deletion of an unfinished workflow.
  */
 export const remove = (
   state: ClusterState,
   run: Request,
   force: boolean,
-  now: Moment
+  now: ApplyMeta
 ): Refusal | undefined => {
   const { messages } = state
-  if (!force && isActive(run))
-    return `it is ${outcomeOf(run).state}. Interrupt it first, or force the deletion to skip its compensations`
+  const unfinished = force ? undefined : checkFinished(run, now.machineVersion)
+  if (unfinished !== undefined) return unfinished
   const parent = findDependentParent(messages, run)
   if (parent !== undefined)
     return `its parent ${describe(parent)}, and needs its result. Interrupt or delete the parent first`
@@ -58,6 +59,16 @@ export const remove = (
   // could expire before a failed parent, whose retry would then run the deleted workflow again.
   const links = requests.filter((request) => request.parent !== null)
   for (const link of links) Holds.add(messages, link, now)
+  return undefined
+}
+
+/** An unfinished workflow has not run its compensations, so it may have charged and refunded nothing. */
+const checkFinished = (run: Request, machineVersion: number): Refusal | undefined => {
+  const orForce = "or force the deletion to skip its compensations"
+  if (isActive(run)) return `it is ${outcomeOf(run).state}. Interrupt it first, ${orForce}`
+  // A failed run is not settled if its runner has blocked it, or `Workflow.SuspendOnFailure` has stopped it.
+  if (machineVersion >= 3 && !isSettled(run))
+    return `it has failed, but is waiting for a retry, and has not ended. Retry or interrupt it first, ${orForce}`
   return undefined
 }
 

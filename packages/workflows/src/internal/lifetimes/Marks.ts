@@ -13,6 +13,8 @@ export type Mark =
    * (see `Restarts.ts`). The mark is deleted when the owner completes or is deleted.
    */
   | { readonly kind: "restart"; readonly owner: Request }
+  /** Someone else's request has restarted a child that this workflow had started (see `Restarts.ts`). */
+  | { readonly kind: "childTaken" }
   /** The workflow's blanket hold has lapsed, so a child that it needs may be gone (see `Lapses.ts`). */
   | { readonly kind: "lapsed" }
 

@@ -15,8 +15,12 @@
  *    version 3 on, the same goes if Order is interrupted.
  *
  * Marks go to Order's _own descendants_: the children that Order has started and waited for, their children
- * of that kind, and so on. Any other child only returns its old result again. If someone else has also asked
- * for an own descendant, and so relies on its result, the restart is refused.
+ * of that kind, and so on. If someone else has also asked for an own descendant, and so relies on its result,
+ * the restart is refused.
+ *
+ * Any other child only returns its old result again, for as long as it is stored. Order keeps its other
+ * children, but a completed Charge keeps none. So if Charge has detached Payout, Payout can expire, and then
+ * runs again with Charge.
  */
 import type { ApplyMeta } from "@effect-raft/core/StateMachine"
 import type { ClusterState } from "../machine/ClusterState.ts"
@@ -38,6 +42,7 @@ import * as Holds from "./Holds.ts"
 import { checkNotLapsed } from "./Lapses.ts"
 import * as Marks from "./Marks.ts"
 import { isShared } from "./SharedChildren.ts"
+import { isStarterOf } from "./Starters.ts"
 
 /** Restarts a failed workflow, or changes nothing and returns why not. `force` skips {@link checkRisks}. */
 export const restart = (
@@ -75,9 +80,14 @@ export const replaceRun = (
   Marks.remove(messages, oldRun, "restart")
   messages.remove(oldRun)
   messages.open(newRun, meta)
-  // The old run was the child's link to its starter. If someone else has sent the new run, the starter needs
-  // another link, or the child could expire before the starter asks for it, and run a third time.
-  if (newRun.parent !== oldRun.parent) Holds.add(messages, oldRun, meta)
+  if (newRun.parent === oldRun.parent) return
+
+  // Someone else has _taken_ the child, and is now its starter. The old starter has lost its link with the
+  // old run. It needs another, or the child could expire before it asks, and run a third time.
+  Holds.add(messages, oldRun, meta)
+  const oldStarter = messages.withKey(oldRun.parent)
+  if (meta.machineVersion >= 3 && oldStarter !== undefined)
+    Marks.add(messages, oldStarter, { kind: "childTaken" }, meta)
 }
 
 /**
@@ -114,21 +124,13 @@ const findFamily = (messages: Messages, root: Request, machineVersion: number): 
     for (const child of awaitedChildrenOf(messages, member)) {
       if (child.parent !== member.primaryKey) continue
       // Version 2 compares with the root, and so can mistake an unrelated grandchild for an own one.
-      const isOwn = machineVersion < 3 ? child.arrival > root.arrival : hasStarted(messages, member, child)
+      const isOwn = machineVersion < 3 ? child.arrival > root.arrival : isStarterOf(messages, member, child)
       if (isOwn) found.add(child)
     }
   }
   const members = Array.from(found)
   return { root, descendants: members.slice(1), members }
 }
-
-/**
- * Whether this workflow has started a child that names its key as the starter. If the child is older, it was
- * started by an expired workflow with the same key. The exception is a child that still has its mark from an
- * earlier restart, which has given the workflow a newer run.
- */
-const hasStarted = (messages: Messages, run: Request, child: Request): boolean =>
-  child.arrival > run.arrival || Marks.has(messages, child, "restart")
 
 // --- checks, which return `undefined` if they pass ------------------------------------------------------
 
@@ -140,7 +142,8 @@ const checkPossible = (messages: Messages, { descendants, members, root }: Famil
   checkEach(descendants, (child) => checkNotShared(messages, child))
 
 /**
- * The risks that an operator may accept. The root's own compensations are none, as all its steps run again.
+ * The risks that an operator may accept. Unlike a plain retry, a restart does not check whether the root has
+ * run compensations, because it repeats all the steps that those have undone.
  */
 const checkRisks = (
   messages: Messages,
@@ -151,7 +154,8 @@ const checkRisks = (
   if (machineVersion < 3) return undefined
   return (
     checkEach(members, (member) => checkNotLapsed(messages, member)) ??
-    CompensationNotes.checkNoNoteOfStarters(messages, root) ??
+    checkEach(members, (member) => checkNoChildTaken(messages, member)) ??
+    CompensationNotes.checkNoAncestorCompensated(messages, root) ??
     CompensationNotes.checkNoLostStarter(messages, root)
   )
 }
@@ -197,6 +201,15 @@ export const checkNoDeletedChild = (messages: Messages, run: Request): Refusal |
 const checkNotShared = (messages: Messages, child: Request): Refusal | undefined =>
   isShared(messages, child)
     ? `someone else has also asked for its child ${nameOf(child)}, which therefore must not run again. ${useAnotherKey}`
+    : undefined
+
+/**
+ * A child that someone else has taken (see {@link replaceRun}) is no own descendant, and does not run again.
+ * If Order has refunded that Charge, a second restart would complete on the refunded charge.
+ */
+const checkNoChildTaken = (messages: Messages, run: Request): Refusal | undefined =>
+  Marks.has(messages, run, "childTaken")
+    ? `after an earlier retry from the start, someone else started a child of ${nameOf(run)}. That child would not run again, even if a compensation has undone its work. ${useAnotherKey}, or force the retry if that work was not undone (--force)`
     : undefined
 
 const checkNotActive = (child: Request): Refusal | undefined =>

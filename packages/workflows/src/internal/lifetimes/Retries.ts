@@ -61,6 +61,8 @@ const onlyContinues = (run: Request, machineVersion: number): boolean =>
 
 const makeOptions = (messages: Messages, choices: Choices): Actions.RetryOptions => ({
   force: choices.force,
+  // If a runner has blocked the workflow, for example because a release can't decode it, no step's error has
+  // stopped it. So its retry must not repeat a step that has returned an error, such as a declined charge.
   keepsErrors: choices.machineVersion >= 3,
   checkFirst: (run) => check(messages, run, choices)
 })
@@ -84,7 +86,7 @@ const check = (
     checkNotLapsed(messages, run) ??
     Actions.checkNoCompensatingStep(messages, run) ??
     (onlyContinues(run, machineVersion) ? undefined : CompensationNotes.checkNoOwnNote(messages, run)) ??
-    CompensationNotes.checkNoNoteOfStarters(messages, run)
+    CompensationNotes.checkNoAncestorCompensated(messages, run)
   if (risk !== undefined) return risk
   return machineVersion >= 3 ? CompensationNotes.checkNoLostStarter(messages, run) : undefined
 }
