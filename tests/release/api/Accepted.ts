@@ -28,6 +28,7 @@ export const accepted: Readonly<Record<string, ReadonlyArray<string>>> = {
     "sqlite/SqlMachine.implement(contract) has changed from C to C & NoInfer<KnownContract<C>>",
     "sqlite/SqlMachine.implement(handlers).apply() has changed from K & keyof Results to K",
     'sqlite/SqlMachine.implement(handlers).apply() has changed from nothing to Record<keyof Methods<C, "commands">, unknown>',
+    "testing/RaftTest.make() has a type argument that has changed from nothing to R",
     "workflows.ClusterMachine.layerJobs(options) has changed from JobsOptions<never> to JobsOptions<never> & { readonly lanes?: (Lanes & CheckLanes<Lanes, never>) | undefined; }"
   ]
 }
