@@ -38,6 +38,25 @@ stepTest("a workflow that succeeds after a retry undoes nothing", function* (wor
   assert.notInclude(world.events, "refund")
 })
 
+stepTest("after a forced retry, an undo that has already run runs again", function* (world) {
+  let isDeclined = true
+  const charge = Effect.suspend(() => (isDeclined ? Effect.fail("declined") : world.note("charge")))
+  const steps = [
+    Step.make("check", world.note("check")),
+    Step.make("charge", charge, { error: Schema.String, undo: world.note("refund") }),
+    Step.make("ship", Effect.fail("no stock"), { error: Schema.String })
+  ]
+  yield* world.start(Effect.all(steps))
+  yield* pass("1 second")
+  assert.deepEqual(world.events, ["check", "refund"])
+
+  isDeclined = false
+  yield* world.operate((workflows, id) => workflows.retry(id, { force: true }))
+  yield* pass("1 second")
+  assert.include(yield* world.show, { state: "failed", error: "no stock" })
+  assert.deepEqual(world.events, ["check", "refund", "charge", "refund"])
+})
+
 stepTest("a declared error that the workflow handles is not undone", function* (world) {
   const pay = Step.make("pay", Effect.fail("declined"), { error: Schema.String, undo: world.note("refund") })
   yield* world.start(Effect.orElseSucceed(pay, () => "invoice"))

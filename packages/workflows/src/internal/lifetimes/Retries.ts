@@ -38,9 +38,24 @@ export const retry = (
 
   // The operator has accepted these two risks. If the workflow fails again, only new ones need `force`.
   const note = CompensationNotes.noteOf(messages, run)
-  if (note !== undefined && !keepsNote) messages.remove(note)
+  if (note !== undefined && !keepsNote) {
+    if (meta.machineVersion >= 3) deleteCompensations(messages, run, note)
+    messages.remove(note)
+  }
   Marks.remove(messages, run, "lapsed")
   return undefined
+}
+
+/**
+ * Deletes the activities that began after the compensation note, so that the compensations can run again.
+ * Suppose that a charge was declined, and its undo had nothing to refund. If the retried charge succeeds and
+ * a later step fails, that undo must not just return its saved result.
+ *
+ * Deferreds stay, because a signal or the result of an earlier job may also arrive after the note.
+ */
+const deleteCompensations = (messages: Messages, run: Request, note: Request): void => {
+  for (const request of messages.ofEntity(run.entityType, run.entityId))
+    if (request.tag === "activity" && request.arrival > note.arrival) messages.remove(request)
 }
 
 /** The failed descendants to retry before this run, or why that run or one of them would be refused. */

@@ -4,8 +4,8 @@
  * - A run that has failed or was interrupted leaves no charge behind.
  * - A run that has completed or is parked has refunded nothing.
  *
- * An operator can override this, by deleting a run, by discarding its steps, or by forcing a retry after a
- * refund.
+ * An operator can override this, by deleting a run or by discarding its steps. A forced retry accepts the
+ * refunds so far. Before version 3 it overrides both rules, because those refunds don't run again.
  */
 import { type Entry, type EntryOf, isRestart, type Listed } from "../History.ts"
 import { Violation } from "./Model.ts"
@@ -23,15 +23,19 @@ class Account {
 export const check = (history: ReadonlyArray<Entry>, count: (situation: string) => void): void => {
   const accounts = new Map<string, Account>()
   const accountOf = (run: string): Account => accounts.getOrInsertComputed(run, () => new Account())
+  let version = 0
 
   const noteOperated = ({ operation, refusal, run }: EntryOf<"Operated">): void => {
     if (refusal !== null) return
     const isUnknown = accountOf(run).unknown.size > 0
     if (operation === "interrupt" && isUnknown) count("interrupt while an outcome is unknown")
     if (isRestart(operation)) accounts.delete(run)
+    if (operation !== "retry with force") return
     // The retry may also cover the run's children.
-    if (operation === "retry with force")
-      for (const account of accounts.values()) if (account.hasRefunded) account.isOverridden = true
+    for (const account of accounts.values()) {
+      if (account.hasRefunded && version < 3) account.isOverridden = true
+      account.hasRefunded = false
+    }
   }
 
   // A listing may show what has happened until its call has returned.
@@ -56,6 +60,9 @@ export const check = (history: ReadonlyArray<Entry>, count: (situation: string) 
       }
       case "Operated":
         noteOperated(entry)
+        break
+      case "Switched":
+        version = entry.version
         break
       case "Listed":
         for (const listed of entry.listing) checkAccount(accountOf(listed.run), listed, entry.untilMillis)

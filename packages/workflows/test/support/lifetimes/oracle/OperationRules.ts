@@ -38,7 +38,10 @@ const remove = (model: Model, run: Run, { listing, untilMillis }: EntryOf<"Opera
   run.lastMessageMillis = Math.max(run.lastMessageMillis, model.nowMillis)
 }
 
-/** A plain retry covers the steps that have not succeeded, also in the failed children that it awaits. */
+/**
+ * A plain retry covers the steps that have not succeeded, also in the failed children that it awaits. From
+ * version 3 on, a forced one also covers their compensations.
+ */
 const retry = (model: Model, target: Run, { isForced }: { readonly isForced: boolean }): void => {
   // The loop also visits the runs that it adds to the set.
   const covered = new Set([target])
@@ -47,7 +50,8 @@ const retry = (model: Model, target: Run, { isForced }: { readonly isForced: boo
     checkChildrenExist(model, run, isForced)
     reopen(run)
     for (const step of [...run.executions.keys(), ...run.results.keys()]) {
-      if (run.results.get(step)?.isSuccess === true) continue
+      const isCoveredCompensation = isForced && model.version >= 3 && step.endsWith("Undo")
+      if (run.results.get(step)?.isSuccess === true && !isCoveredCompensation) continue
       run.executions.delete(step)
       run.results.delete(step)
     }
