@@ -43,3 +43,23 @@ it.effect("a singleton's worker stops when the lock expires, without waiting for
     expect(events).toEqual(["work", "closed", "work", "closed"])
   }).pipe(Effect.provide(services))
 )
+
+it.effect("the fence stops a worker inside a timeout, but not a finalizer inside a timeout", () =>
+  Effect.gen(function* () {
+    const events: Array<string> = []
+    const note = (event: string) => Effect.sync(() => events.push(event))
+    const work = Effect.forever(Effect.delay(note("work"), "1 second"))
+    const close = Effect.delay(note("closed"), "2 seconds")
+    const singleton = Effect.gen(function* () {
+      yield* Effect.addFinalizer(() => Effect.timeoutOption(close, "1 minute"))
+      yield* Effect.forkChild(Effect.timeoutOption(work, "1 minute"))
+    })
+    const runner = yield* LocalRunner
+    runner.ttlMillis = 1500
+    runner.renewedMillis.set(ShardId.toString(shard), 0)
+
+    yield* Sharding.Sharding.use(({ registerSingleton }) => registerSingleton("task", singleton))
+    yield* TestClock.adjust("5 seconds")
+    expect(events).toEqual(["work", "closed"])
+  }).pipe(Effect.provide(services))
+)
