@@ -1,9 +1,15 @@
-/** Tests a compensation that starts a child. `late-interrupts.slow.test.ts` tests the steps of finalizers. */
+/** Tests the steps and children of finalizers. `late-interrupts.slow.test.ts` has more cases for steps. */
 import { expect, it } from "@effect/vitest"
 import { Effect, Layer } from "effect"
 import { Activity, DurableDeferred, Workflow } from "effect/workflow"
+import { WorkflowInstance } from "effect/workflow/WorkflowEngine"
+import { markAbandoned } from "../../src/internal/storage/Abandonment.ts"
+import { despiteInterrupt } from "../../src/internal/workflows/InterruptFlag.ts"
+import * as Step from "../../src/Step.ts"
 import * as Releases from "../support/Releases.ts"
 import { byId, drive, Order, provideNode, show } from "../support/Releases.ts"
+import * as StepWorld from "../support/StepWorld.ts"
+import { pass, stepTest } from "../support/StepWorld.ts"
 
 const Refund = Workflow.make("Refund", byId)
 const Silence = DurableDeferred.make("silence")
@@ -38,4 +44,41 @@ it.effect.each(["failed", "interrupted"])(
       expect(app.done).toEqual(["charge", "notify", "refund"])
       expect(ended).toMatchObject({ state })
     }).pipe(provideNode)
+)
+
+stepTest("a finalizer's step does not interrupt a child of a workflow that succeeds", function* (world) {
+  const order = Effect.gen(function* () {
+    yield* Workflow.provideScope(Refund.execute({ id: "1" }, { discard: true }))
+    yield* Workflow.addFinalizer(() => Step.make("notify", world.note("notify")))
+    return "done"
+  })
+  const refund = Effect.andThen(StepWorld.sleep("2 seconds"), Step.make("refund", world.note("refund")))
+  yield* world.deployLayer(
+    Layer.merge(
+      StepWorld.Order.toLayer(() => order),
+      Refund.toLayer(() => refund)
+    )
+  )
+  yield* world.execute
+  yield* pass("5 seconds")
+  expect(world.events).toEqual(["notify", "refund"])
+})
+
+stepTest("the step of an acquireRelease runs after an interrupt during the last step", function* (world) {
+  const lock = Effect.acquireRelease(world.note("lock"), () => Step.make("unlock", world.note("unlock")))
+  yield* world.start(Effect.andThen(lock, Step.make("pack", Effect.sleep("2 seconds"))))
+  yield* pass("1 second")
+  yield* world.interrupt
+  yield* pass("3 seconds")
+  expect(world.events).toEqual(["lock", "unlock"])
+  expect(yield* world.state).toBe("completed")
+})
+
+it.effect("abandoning a step that runs despite an interrupt also abandons its workflow", () =>
+  Effect.gen(function* () {
+    const instance = WorkflowInstance.initial(Order, "1")
+    const abandonedStep = Effect.map(Effect.context(), markAbandoned)
+    yield* Effect.provideService(despiteInterrupt(abandonedStep), WorkflowInstance, instance)
+    expect(instance).toMatchObject({ abandoned: true, interrupted: false })
+  })
 )

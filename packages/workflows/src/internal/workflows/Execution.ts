@@ -32,6 +32,8 @@ export interface Part {
 export interface Execution extends Part {
   /** Logs a problem of this workflow, and fails a test. */
   readonly report: (problem: string) => Effect.Effect<void>
+  /** Why the execution is blocked (see `Blocking.ts`); `undefined` unless it is. */
+  blockedBecause: string | undefined
   /** Set when the function has returned, failed or suspended. */
   hasExited: boolean
   /** Effect's fiber that runs the finalizers and saves the result. It is set before the first finalizer. */
@@ -63,10 +65,14 @@ export const phaseOf = ({ hasExited, instance }: Execution): Phase => {
   if (!hasExited) return "Running"
   if (!instance.suspended) return "Ending"
   // The scope of an execution that has suspended is closed when a later execution ends the workflow.
-  return instance.scope.state._tag === "Closed" ? "Ending" : "Suspended"
+  return hasBegunFinalizers(instance) ? "Ending" : "Suspended"
 }
 
 export const isEnding = (execution: Execution): boolean => phaseOf(execution) === "Ending"
+
+/** A scope counts as closed from just before its first finalizer. */
+export const hasBegunFinalizers = (instance: WorkflowInstance["Service"]): boolean =>
+  instance.scope.state._tag === "Closed"
 
 /**
  * Wraps the workflow engine, to provide `CurrentExecution` and `CurrentStep`, and to keep them up to date.
@@ -94,6 +100,7 @@ const runFunction = Effect.fnUntraced(function* <A, E, R>(
     fiber,
     instance,
     report: (problem) => report(instance.workflow._tag, instance.executionId, problem),
+    blockedBecause: undefined,
     hasExited: false,
     savingFiber: undefined,
     runningSteps: 0,

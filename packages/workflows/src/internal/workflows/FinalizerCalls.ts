@@ -1,72 +1,58 @@
 /**
  * Wraps Effect's workflow engine, so that a workflow's interrupt never stops the steps and children of its
- * compensations and other finalizers.
- *
- * Effect sets the flag `instance.interrupted` when an interrupt ends the workflow. It reads the flag in two
- * places, and both can go wrong in a finalizer. See `executeStep` and `executeChild`.
+ * _finalizers_: its compensations, and the code of `Workflow.addFinalizer` or `Effect.acquireRelease` that
+ * runs when it ends.
  */
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import * as Scope from "effect/Scope"
 import { WorkflowEngine, WorkflowInstance } from "effect/workflow/WorkflowEngine"
-import { CurrentExecution, isEnding } from "./Execution.ts"
+import { CurrentExecution, hasBegunFinalizers, isEnding } from "./Execution.ts"
+import { despiteInterrupt } from "./InterruptFlag.ts"
 
 export const layer: Layer.Layer<WorkflowEngine, never, WorkflowEngine> = Layer.effect(
   WorkflowEngine,
   WorkflowEngine.useSync((inner): WorkflowEngine["Service"] => ({
     ...inner,
-    activityExecute: (activity, attempt) => executeStep(inner.activityExecute(activity, attempt)),
-    execute: (workflow, options) => executeChild(inner.execute(workflow, options))
+    activityExecute: (activity, attempt) => shieldFinalizerStep(inner.activityExecute(activity, attempt)),
+    execute: (workflow, options) => shieldFinalizerChild(inner.execute(workflow, options))
   }))
 )
 
 /**
- * If a workflow has an interrupt but not the flag, Effect suspends each new step. Suppose that an order is
- * interrupted during its last step, which then fails. The failure ends the order, so it never gets the flag,
- * and its refund is suspended. Effect would then replay the order and its finalizers in an endless loop.
- *
- * So a finalizer's step always gets the flag, since an interrupt may arrive at any moment. The workflow's
- * outcome is already decided, so the flag doesn't change it.
+ * A finalizer's step runs even if an interrupt is pending (see `InterruptFlag.ts`). Suppose that an order is
+ * interrupted during its last step, which then fails. The failure ends the order, so the interrupt stays
+ * pending. Effect would suspend the refund, and replay the order and its finalizers in an endless loop.
  */
-const executeStep = Effect.fnUntraced(function* <A, E, R>(step: Effect.Effect<A, E, R>) {
-  const instance = yield* WorkflowInstance
-  // An abandoned workflow is left to the next runner, so nothing needs to let its steps through.
-  if (instance.abandoned) return yield* step
-  if (isRunningFinalizers(instance)) {
-    instance.interrupted = true
-    return yield* step
-  }
-  // A step inside a finalizer's step sees the instance of that outer step, whose scope is still open.
+const shieldFinalizerStep = Effect.fnUntraced(function* <A, E, R>(step: Effect.Effect<A, E, R>) {
+  const { abandoned } = yield* WorkflowInstance
+  // An abandoned workflow is left to the next runner, which will run its finalizers.
+  if (abandoned) return yield* step
+  if (yield* isInFinalizer) return yield* despiteInterrupt(step)
+  return yield* step
+})
+
+/**
+ * A finalizer's child is not interrupted with its parent. Otherwise a compensation that is replayed after a
+ * crash would interrupt the refund that it had started before.
+ */
+const shieldFinalizerChild = Effect.fnUntraced(function* <A, E, R>(child: Effect.Effect<A, E, R>) {
+  if (yield* isInFinalizer) return yield* unlinkFromParent(child)
+  return yield* child
+})
+
+/**
+ * Effect passes a parent's interrupt on to its child when the `Scope` in which the child was started is
+ * closed, or at once if it is already closed. So this gives the child a `Scope` that is never closed.
+ */
+const unlinkFromParent = <A, E, R>(child: Effect.Effect<A, E, R>) => Scope.provide(child, Scope.makeUnsafe())
+
+/** Whether the calling code belongs to a finalizer of the workflow, or to a finalizer of one of its steps. */
+const isInFinalizer: Effect.Effect<boolean> = Effect.gen(function* () {
   const execution = yield* CurrentExecution
-  const isInsideFinalizer = execution !== undefined && isEnding(execution)
-  return yield* isInsideFinalizer ? despiteInterrupt(step) : step
+  if (execution !== undefined && isEnding(execution)) return true
+  // A step has an instance of its own, whose finalizers run when the step ends, while the workflow continues.
+  const instance = yield* Effect.serviceOption(WorkflowInstance)
+  return Option.exists(instance, hasBegunFinalizers)
 })
-
-/**
- * Makes the engine execute one step although its workflow has an interrupt. The flag is set on a copy of the
- * instance, so that nothing else sees it.
- *
- * If Effect stops reading the flag, the test of "an interrupt and a change of runner" fails.
- */
-export const despiteInterrupt = <A, E, R>(step: Effect.Effect<A, E, R>) =>
-  WorkflowInstance.use((instance) =>
-    Effect.provideService(step, WorkflowInstance, { ...instance, interrupted: true })
-  )
-
-/**
- * Effect adds a finalizer to the current `Scope`, which interrupts the child if the parent has the flag. In a
- * compensation, that `Scope` is already closed, so the finalizer runs at once. If the compensation is
- * replayed after a crash, it would thus interrupt the refund that it had started before.
- *
- * So a finalizer's child gets a `Scope` that is never closed.
- */
-const executeChild = Effect.fnUntraced(function* <A, E, R>(child: Effect.Effect<A, E, R>) {
-  const parent = yield* Effect.serviceOption(WorkflowInstance)
-  if (!Option.exists(parent, isRunningFinalizers)) return yield* child
-  return yield* Scope.provide(child, Scope.makeUnsafe())
-})
-
-/** A scope counts as closed from just before its first finalizer. */
-const isRunningFinalizers = (instance: WorkflowInstance["Service"]): boolean =>
-  instance.scope.state._tag === "Closed"
