@@ -31,11 +31,12 @@ export const run = Effect.fnUntraced(function* <A, E, R>(
 ): Effect.fn.Return<A, E, Exclude<R, Scope.Scope> | WorkflowInstance> {
   const { execution, runner } = surroundings
   const planRetry = Retries.makePlanner(step.policy)
-  const attempt = Attempt.run(step, execution)
+  const fullAttempt = Attempt.run(step, execution)
+  const attempt = step.kind === "Abortable" ? unlessInterrupted(fullAttempt, execution) : fullAttempt
 
   yield* runner.awaitLock
   while (true) {
-    const outcome = yield* step.kind === "Abortable" ? unlessInterrupted(attempt, execution) : attempt
+    const outcome = yield* attempt
     if (outcome._tag === "Result") return yield* outcome.exit
 
     const { error } = outcome
@@ -54,17 +55,22 @@ export const run = Effect.fnUntraced(function* <A, E, R>(
       Effect.andThen(stopIfDeleted(runner, step.name)),
       Effect.andThen(runner.awaitLock)
     )
-    yield* mayGiveUp(step.kind) ? unlessInterrupted(pause, execution) : pause
+    if (mayGiveUp(step.kind)) yield* unlessInterrupted(pause, execution)
+    else yield* pause
   }
 })
 
-/** A workflow can't wait for an operator's retry if it would end instead, and leave the step behind. */
+/**
+ * A workflow can wait for an operator's retry only if it will suspend. Otherwise it leaves the step behind.
+ */
 const canWaitForOperator = Effect.fnUntraced(function* ({ execution, runner }: Surroundings) {
-  if (isEnding(execution) || (yield* runner.hasInterrupt)) return false
+  if (isEnding(execution)) return false
+  if (yield* runner.hasInterrupt) return false
+  // A signal for another branch interrupts the step's caller, but only to suspend the workflow and replay it.
+  if (execution.instance.suspended) return true
+  // After any other interruption of the caller, the workflow continues without the step.
   const callerInterrupted = yield* CallerInterrupted
-  // A signal for another branch interrupts the caller too, but only to suspend the workflow and replay it.
-  const goesOnWithoutStep = callerInterrupted.isOpen() && !execution.instance.suspended
-  return !goesOnWithoutStep
+  return !callerInterrupted.isOpen()
 })
 
 const suspendStep: Effect.Effect<never, never, WorkflowInstance> = WorkflowInstance.use(Workflow.suspend)
@@ -73,15 +79,16 @@ const suspendStep: Effect.Effect<never, never, WorkflowInstance> = WorkflowInsta
 const unlessInterrupted = <A, R>(
   effect: Effect.Effect<A, never, R>,
   execution: Execution
-): Effect.Effect<A, never, R | WorkflowInstance> => {
-  const awaitCallerInterrupt = CallerInterrupted.use((latch) => latch.await)
-  // A compensation may run because of the workflow's interrupt, so that interrupt must not stop it.
-  const awaitInterrupt = isEnding(execution)
-    ? awaitCallerInterrupt
-    : Effect.raceFirst(awaitWorkflowInterrupt, awaitCallerInterrupt)
+): Effect.Effect<A, never, R | WorkflowInstance> =>
   // The interrupt is the first branch, so that the effect does not begin if the interrupt is already there.
-  return Effect.raceFirst(Effect.andThen(awaitInterrupt, suspendStep), effect)
-}
+  Effect.raceFirst(Effect.andThen(awaitInterrupt(execution), suspendStep), effect)
+
+const awaitInterrupt = Effect.fnUntraced(function* (execution: Execution) {
+  const callerInterrupted = yield* CallerInterrupted
+  // A compensation may run because of the workflow's interrupt, so that interrupt must not stop it.
+  if (isEnding(execution)) return yield* callerInterrupted.await
+  yield* Effect.raceFirst(awaitWorkflowInterrupt, callerInterrupted.await)
+})
 
 /** Nothing tells a runner that an operator has deleted a workflow, so the step asks before each retry. */
 const stopIfDeleted = Effect.fnUntraced(function* (runner: StepRunner, name: string) {

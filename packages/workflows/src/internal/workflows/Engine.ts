@@ -14,6 +14,7 @@ import { WorkflowEngine } from "effect/workflow/WorkflowEngine"
 import * as AbandonedInterrupts from "../runner/AbandonedInterrupts.ts"
 import * as GatedEngine from "../runner/GatedEngine.ts"
 import * as StepEngine from "../steps/StepEngine.ts"
+import * as BlockedExits from "./BlockedExits.ts"
 import * as Blocking from "./Blocking.ts"
 import * as Compensations from "./Compensations.ts"
 import * as Defects from "./Defects.ts"
@@ -40,9 +41,13 @@ export const layer = layerTop.pipe(
   Layer.provide(Mistakes.layer),
   Layer.provide(UnreadableResults.layer),
   Layer.provide(Blocking.layer),
-  // Below `Blocking`, which needs `CurrentExecution` when the function exits.
+  Layer.provide(BlockedExits.layer),
+  // Below `UnreadableResults` and `BlockedExits`. A step whose result can't be decoded must no longer count
+  // as running when it blocks the workflow, or it would wait for itself. And `BlockedExits` needs an
+  // execution that is still in its phase `Running`.
   Layer.provide(Execution.layer),
-  // Below `Blocking`, so that it never sees the error of a blocked function. Its note would forbid the retry.
+  // Below `BlockedExits`, so that it never sees the error of a blocked function. It would record that the
+  // compensations have begun, and the operator's retry would then be refused.
   Layer.provide(Compensations.layer),
   Layer.provide(FinalizerCalls.layer),
   Layer.provide(AbandonedInterrupts.layer),
