@@ -90,8 +90,9 @@ export interface Variant<E, R> extends Omit<Finding, "round" | "figures"> {
 export interface Load<E, R> extends Omit<Variant<E, R>, "measure">, WarmUp.Subject<E, R> {}
 
 /**
- * Measures each variant once per round, and reports the results. The variants take turns (A, B, A, B, …), so
- * that other activity on the host affects all of them alike.
+ * Measures each variant once per round, and reports the results. The variants take turns, so that other
+ * activity on the host affects all of them alike. Every second round has the reverse order (A, B, B, A, …),
+ * so that no variant is always the first.
  */
 export const measureInTurns = <E, R>(
   bench: Bench,
@@ -99,7 +100,8 @@ export const measureInTurns = <E, R>(
 ): Effect.Effect<void, E, R> =>
   Effect.gen(function* () {
     for (let round = 1; round <= bench.rounds; round++) {
-      for (const { measure, ...variant } of variants) {
+      const inOrder = round % 2 === 1 ? variants : variants.toReversed()
+      for (const { measure, ...variant } of inOrder) {
         const figures = yield* measure
         yield* bench.report({ ...variant, round, figures })
       }
