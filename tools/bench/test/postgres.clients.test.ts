@@ -1,7 +1,8 @@
 /**
  * Runs a very short `pnpm bench postgres` with real servers on both sides, so it needs PostgreSQL. It tests
  * that the scenario works, and not how fast either side is. The scenario itself fails if its _audit_ finds
- * that the tables of a side don't match the writes that were acknowledged.
+ * that the tables of a side don't match the writes that were acknowledged, or if a workflow has a wrong
+ * result.
  */
 import * as NodeServices from "@effect/platform-node/NodeServices"
 import { assert, it } from "@effect/vitest"
@@ -13,9 +14,9 @@ import * as Cli from "../src/Cli.ts"
 
 /**
  * The rows that compare a ratio with a budget: eight loads, two of them again with stored functions, the
- * restart, the writes while live queries are open, and the two cases with lanes.
+ * restart, the writes while live queries are open, the two cases with lanes, and five rows about workflows.
  */
-const rowsWithBudget = 8 + 2 + 1 + 1 + 2
+const rowsWithBudget = 8 + 2 + 1 + 1 + 2 + 5
 
 it.live(
   "a short comparison with PostgreSQL passes its audit, prints each case, and leaves no files or processes",
@@ -37,6 +38,8 @@ it.live(
       // This row has 64 callers, and the operations per second of both sides.
       assert.match(tables, /\| transfer, stored function \| 64 \| [\d,]+ \/ [\d,]+ \|/)
       assert.match(tables, /\| jobs\/s, 1,000 lanes \| [\d,]+ \| [\d,]+ \|/)
+      assert.match(tables, /\| workflows of 3 steps per second, 64 callers \| [\d,]+ \| [\d,]+ \|/)
+      assert.match(tables, /\| DBOS \| [\d.]+ \| [\d.]+ \|/)
       // With --quick, these cases have 30 subscribers and one round.
       assert.match(tables, /\| live fan-out, subscribers 30 \| 1 \| \d/)
       assert.match(tables, /\| live reconnect, subscribers 30 \| 1 \| \d/)

@@ -65,15 +65,16 @@ export const queries = {
 }
 
 /**
- * The numbers that a process reports at `GET /probe/<name>`. PostgreSQL's side has only `jobsRun`.
+ * The numbers that a process reports at `GET /probe/<name>`. PostgreSQL's side has only the first two.
  *
  * - `jobsRun`: how many background jobs the process has run.
+ * - `paused`: how many workflows have begun to wait or sleep, in the apps of `WorkflowRoutes.ts`.
  * - `term`: the node's Raft term.
  * - `isLeader`: 1 on the leader, and otherwise 0.
  * - `heapBytes`: the heap and the external memory in use after a garbage collection.
  * - `blockCpuMillis`: the longest block of the event loop since the previous reading, in CPU time.
  */
-export type Probe = "jobsRun" | "term" | "isLeader" | "heapBytes" | "blockCpuMillis"
+export type Probe = "jobsRun" | "paused" | "term" | "isLeader" | "heapBytes" | "blockCpuMillis"
 
 /** How many jobs may run at a time in the three processes of one side together. */
 export const concurrentJobs = 48

@@ -53,9 +53,10 @@ export const compare = Effect.fnUntraced(function* (bench: Bench) {
   NodeFs.chmodSync(bench.directory, 0o711)
   const sizes = bench.isQuick ? quickSizes : fullSizes
   const database = yield* Database.start(directory)
+  const pgBossProgram = yield* Stack.bundle(directory, "PgBossProcess")
   const theirs: Side = {
     subject: subjects.theirs,
-    apps: yield* Stack.startPostgresApps(directory, "PgBossProcess", database.url),
+    apps: yield* Stack.startPostgresApps(directory, pgBossProgram, database.url),
     maintain: database.execute("VACUUM ANALYZE"),
     term: Effect.succeed(0)
   }

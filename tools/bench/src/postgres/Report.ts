@@ -17,6 +17,7 @@ import * as Runs from "../Runs.ts"
 import * as Lanes from "./Lanes.ts"
 import * as Live from "./Live.ts"
 import * as Operations from "./Operations.ts"
+import * as WorkflowReport from "./WorkflowReport.ts"
 
 type Rounds = ReadonlyArray<Measurement>
 
@@ -240,5 +241,6 @@ const tables: ReadonlyArray<Table> = [
         limit: { atLeast: 1, aim: 2 }
       }
     ])
-  }
+  },
+  ...WorkflowReport.tables
 ]

@@ -50,7 +50,7 @@ export interface Stack {
 }
 
 /** Bundles the program `name` of this folder into `directory`. Returns the file to run. */
-const bundle = (directory: string, name: string) =>
+export const bundle = (directory: string, name: string) =>
   Program.bundleApp(NodePath.join(import.meta.dirname, `${name}.ts`), directory)
 
 /** Prepares an app that will listen on `port`, and an HTTP client for it. It doesn't start the process. */
@@ -122,24 +122,30 @@ export const awaitReady = ({ apps }: Stack) =>
  */
 export const startRaftApps = Effect.fnUntraced(function* (directory: string, name: string) {
   const program = yield* bundle(directory, name)
-  const ports = yield* Cluster.reservePorts(6)
+  const ports = yield* Cluster.reservePorts(9)
   const httpPorts = ports.slice(0, 3)
-  const peerPorts = ports.slice(3)
+  const peerPorts = ports.slice(3, 6)
+  // Only `WorkflowsProcess.ts` has a runner. The other programs ignore this argument.
+  const runnerPorts = ports.slice(6)
   const ids = ["n1", "n2", "n3"]
   const members = Object.fromEntries(ids.map((id, index) => [id, `127.0.0.1:${peerPorts[index]}`]))
   const apps = yield* Effect.forEach(ids, (id, index) => {
     const port = httpPorts[index]!
     const options = JSON.stringify({ nodeId: id, members, directory: NodePath.join(directory, id) })
     // The probe `heapBytes` forces a garbage collection, for which it needs `--expose-gc`.
-    return makeApp(directory, port, { id, args: ["--expose-gc", program, `${port}`, options] })
+    const args = ["--expose-gc", program, `${port}`, options, `${runnerPorts[index]}`]
+    return makeApp(directory, port, { id, args })
   })
   yield* startApps(apps)
   return apps
 })
 
-/** Starts three apps that run the program `name` of this folder, and use the database at `url`. */
-export const startPostgresApps = Effect.fnUntraced(function* (directory: string, name: string, url: string) {
-  const program = yield* bundle(directory, name)
+/** Starts three apps that run the file `program`, and use the database at `url`. */
+export const startPostgresApps = Effect.fnUntraced(function* (
+  directory: string,
+  program: string,
+  url: string
+) {
   const ports = yield* Cluster.reservePorts(3)
   const apps = yield* Effect.forEach(ports, (port, index) =>
     makeApp(directory, port, {
@@ -149,7 +155,7 @@ export const startPostgresApps = Effect.fnUntraced(function* (directory: string,
       env: { NO_LOG_SUCCESS: "1" }
     })
   )
-  // The first app starts alone, because it creates the tables of the job queue.
+  // The first app starts alone, because it creates the tables of the job queue, or those of DBOS.
   yield* startApps(apps.slice(0, 1))
   yield* startApps(apps.slice(1))
   return apps
@@ -185,7 +191,8 @@ export const startPostgres = Effect.fnUntraced(function* (directory: string, siz
   yield* database.execute(setup.join(";"))
   yield* database.execute("VACUUM ANALYZE")
 
-  const apps = yield* startPostgresApps(directory, "PostgresProcess", database.url)
+  const program = yield* bundle(directory, "PostgresProcess")
+  const apps = yield* startPostgresApps(directory, program, database.url)
   const stack: Stack = {
     name: "PostgreSQL",
     sizes,

@@ -9,7 +9,7 @@
  * - _fan-out_: one write changes the answer for many subscribers of the same query.
  * - _reconnect_: all subscribers close their sockets, and connect again at once.
  *
- * Two further cases compare jobs in lanes with pg-boss; see `Lanes.ts`.
+ * Further cases compare jobs in lanes with pg-boss (`Lanes.ts`), and workflows with DBOS (`Workflows.ts`).
  *
  * The report also has each load's CPU time in the first second of its warm-up. The loads run one after
  * another on the same servers, so only the first compares new processes. The later ones, and PostgreSQL's
@@ -30,12 +30,13 @@ import * as Operations from "../postgres/Operations.ts"
 import { formatTables, subjects } from "../postgres/Report.ts"
 import * as Stack from "../postgres/Stack.ts"
 import { fullSizes, maxSubscribers, quickSizes } from "../postgres/Tables.ts"
+import * as Workflows from "../postgres/Workflows.ts"
 import { type Bench, measureInTurns, isChosen, type Scenario, warmUpAndMeasure } from "../Scenario.ts"
 
 export const postgres: Scenario = {
   name: "postgres",
   summary:
-    "a SQL backend beside PostgreSQL (--only operation), its live queries (--only live), and jobs beside pg-boss (--only lanes)",
+    "a SQL backend beside PostgreSQL (--only operation), its live queries (--only live), jobs beside pg-boss (--only lanes), and workflows beside DBOS (--only workflows)",
   defaults: { rounds: 3, seconds: 2 },
   layout: (all) => Object.values(formatTables(all)).join("\n\n"),
   run: (bench) => Effect.tapError(run(bench), () => printLogs(bench.directory))
@@ -63,6 +64,7 @@ const run = Effect.fnUntraced(function* (bench: Bench) {
   const hasLiveCase = liveWriteCounts.length > 0 || hasFanOut || hasReconnect
 
   if (Lanes.cases.some((measured) => isChosen(bench, measured))) yield* Lanes.compare(bench)
+  if (Workflows.cases.some((measured) => isChosen(bench, measured))) yield* Workflows.compare(bench)
   if (!needsPostgres && !hasLiveCase) return undefined
 
   // Start the servers that these cases need.
@@ -152,7 +154,7 @@ const compareLiveWrites = Effect.fnUntraced(function* (
 
 /** Prints the end of each server's log after a failure, because the logs are deleted with the directory. */
 const printLogs = Effect.fnUntraced(function* (directory: string) {
-  for (const name of NodeFs.globSync(["*.log", "lanes/*.log"], { cwd: directory })) {
+  for (const name of NodeFs.globSync(["*.log", "lanes/*.log", "workflows/*.log"], { cwd: directory })) {
     const lines = NodeFs.readFileSync(NodePath.join(directory, name), "utf8").split("\n")
     yield* Console.error(`${name}:\n${lines.slice(-15).join("\n")}`)
   }
