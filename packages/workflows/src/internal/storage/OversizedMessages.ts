@@ -48,7 +48,9 @@ export const withSizeErrors = (
   saveRequest: (message) =>
     Effect.mapError(storage.saveRequest(message), (error) => {
       const cause = asTooLarge("request", error)
-      return cause === undefined ? error : new MalformedMessage({ cause })
+      if (cause === undefined) return error
+      // Effect's class has no message of its own.
+      return Object.assign(new MalformedMessage({ cause }), { message: cause.message })
     }),
   saveReply: (reply) =>
     Effect.catch(storage.saveReply(reply), (error) => {

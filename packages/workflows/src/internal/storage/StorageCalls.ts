@@ -6,7 +6,8 @@
  * behalf of a web user, whom `ClusterMachine` would deny, because its methods are only for operators.
  */
 import * as Caller from "@effect-raft/core/Caller"
-import { type RaftError, specificOf } from "@effect-raft/core/RaftError"
+import { RaftError, specificOf } from "@effect-raft/core/RaftError"
+import { ErrorText } from "@effect-raft/core/unstable"
 import * as Cause from "effect/Cause"
 import { PersistenceError } from "effect/cluster/ClusterError"
 import * as Duration from "effect/Duration"
@@ -52,7 +53,24 @@ export const limited = <A, E>(
 export const call = <A, E>(
   effect: Effect.Effect<A, E>,
   duration?: Duration.Input
-): Effect.Effect<A, PersistenceError> => PersistenceError.refail(limited(effect, duration))
+): Effect.Effect<A, PersistenceError> =>
+  Effect.catchCause(limited(effect, duration), (cause) =>
+    Effect.fail(new DescribedPersistenceError({ cause: Cause.squash(cause) }))
+  )
+
+/** Effect's own class has an empty message, and `Workflow.execute` dies with this error as it is. */
+class DescribedPersistenceError extends PersistenceError {
+  override get message(): string {
+    const { cause } = this
+    const failure = `A call to the cluster's storage failed. ${ErrorText.describeError(cause)}`
+    // The state machine's own refusals, such as `MessagesFull`, already say what to do.
+    if (!(cause instanceof RaftError) && !Cause.isTimeoutError(cause)) return failure
+    const mayTakeEffect = Cause.isTimeoutError(cause) || cause.outcome === "unknown"
+    const outcome = mayTakeEffect ? "This call may still take effect" : "This call had no effect"
+    // `Workflow.execute` makes further calls while it waits, so the failed call need not be the start.
+    return `${failure}. ${outcome}. If you were executing a workflow, it may have started: execute it again with the same idempotency key, which does not start it twice`
+  }
+}
 
 /**
  * Answers `false` for a query that the cluster does not know yet, because a node runs an earlier release.
