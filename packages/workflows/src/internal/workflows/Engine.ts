@@ -16,6 +16,7 @@ import * as GatedEngine from "../runner/GatedEngine.ts"
 import * as StepEngine from "../steps/StepEngine.ts"
 import * as BlockedExits from "./BlockedExits.ts"
 import * as Blocking from "./Blocking.ts"
+import * as ChildWakeUps from "./ChildWakeUps.ts"
 import * as Compensations from "./Compensations.ts"
 import * as Defects from "./Defects.ts"
 import { aroundWorkflows } from "./EngineWrappers.ts"
@@ -54,5 +55,6 @@ export const layer = layerTop.pipe(
   Layer.provide(GatedEngine.layer),
   // Below `Mistakes`, because it can execute a step twice, which would look like a name that is used twice.
   Layer.provide(StepEngine.layer),
-  Layer.provide(ClusterWorkflowEngine.layer)
+  Layer.provide(ChildWakeUps.layer),
+  Layer.provide(Layer.provide(ClusterWorkflowEngine.layer, ChildWakeUps.layerSharding))
 )
