@@ -24,7 +24,10 @@ export interface BlanketHold {
   readonly phase: Phase
   /** The hold _covers_, and so keeps, every workflow that has ended at or before this time. */
   readonly coversUntilMillis: number
-  /** Whether the holder's latest execution had already begun when the hold was added. */
+  /**
+   * Whether the holder's latest execution (a pass through its function) is _old_: it had already begun when
+   * the hold was added. An execution that began later is _new_.
+   */
   readonly isExecutionOld: boolean
 }
 
@@ -38,30 +41,33 @@ const entityIdOf: Readonly<Record<Phase, string>> = { Waiting: "waiting", Replay
 const phaseOf: Readonly<Record<string, Phase>> = { waiting: "Waiting", replaying: "Replaying", "": "Idle" }
 
 /**
- * The holder is always found, because deleting a workflow also deletes its hold.
- *
- * The stored `position` is the bound that the holder's delivery index must exceed for its execution to be
- * new. It starts as that index itself. A timer, an approval or a retry gives the holder a higher index (see
- * `Message.ts`), and so ends `isExecutionOld` without a change to the hold.
+ * A run's _delivery index_ is the log index at which it was last handed to a runner. A timer, an approval or
+ * a retry begins a new execution, and raises that index.
  */
+const deliveryIndexOf = (run: Request): number => run.position
+
 const decode = (messages: Messages, stored: Request): BlanketHold => {
+  // The holder is always found, because deleting a workflow also deletes its hold.
   const holder = messages.withKey(stored.parent)!
+  // A hold is never delivered. Its `position` stores the last delivery index at which an execution is old.
+  const lastOldIndex = stored.position
   return {
     holder,
     key: stored.primaryKey!,
     phase: phaseOf[stored.entityId]!,
     coversUntilMillis: stored.endedMillis!,
-    isExecutionOld: holder.position <= stored.position
+    isExecutionOld: deliveryIndexOf(holder) <= lastOldIndex
   }
 }
 
 // --- changes --------------------------------------------------------------------------------------------
 
-/** Adds a hold, for which the holder's latest execution is old. */
+/** Adds a hold. The holder's latest execution is old, and each later one will be new. */
 export const add = (
   messages: Messages,
   { coversUntilMillis, holder, phase }: Pick<BlanketHold, "coversUntilMillis" | "holder" | "phase">
-): void =>
+): void => {
+  const lastOldIndex = deliveryIndexOf(holder)
   Bookkeeping.addWithPosition(messages, {
     shard: holder.shard,
     entityType,
@@ -70,16 +76,21 @@ export const add = (
     primaryKey: keyPrefix + holder.id,
     parent: holder.primaryKey,
     endedMillis: coversUntilMillis,
-    position: holder.position
+    position: lastOldIndex
   })
+}
 
-/** Moves the hold to the end of this phase. Entering `Replaying` also ends `isExecutionOld`. */
-export const setPhase = (messages: Messages, { holder, key }: BlanketHold, phase: Phase): void => {
-  const stored = messages.withKey(key)!
-  // The upgrade's replay is the only new execution that keeps the holder's delivery index (see
-  // `Messages.wake`). The index can't rise above the bound, so the bound drops below the index.
-  const position = phase === "Replaying" ? holder.position - 1 : stored.position
-  messages.replace({ ...stored, entityId: entityIdOf[phase], position })
+/** Changes the hold's phase. {@link inPhase} lists it after the holds that already have that phase. */
+export const setPhase = (messages: Messages, { key }: BlanketHold, phase: Phase): void =>
+  messages.replace({ ...messages.withKey(key)!, entityId: entityIdOf[phase] })
+
+/**
+ * Sets `isExecutionOld` to false, for a new execution that reuses the holder's delivery index. If that index
+ * is 70, only the executions up to index 69 are old from now on.
+ */
+export const markExecutionAsNew = (messages: Messages, { holder, key }: BlanketHold): void => {
+  const lastOldIndex = deliveryIndexOf(holder) - 1
+  messages.replace({ ...messages.withKey(key)!, position: lastOldIndex })
 }
 
 export const remove = (messages: Messages, { key }: BlanketHold): void =>
@@ -123,7 +134,10 @@ export function* holdersBetween(
   { beforeMillis, fromMillis }: { readonly fromMillis: number; readonly beforeMillis: number }
 ): Generator<Request> {
   const isTooNew = (stored: Request): boolean => decode(messages, stored).coversUntilMillis >= beforeMillis
-  for (const stored of messages.workflows.blanketHolds.before(isTooNew)) {
+  // The set is sorted by `coversUntilMillis`. `before` walks it backwards, from the last hold that isn't too
+  // new.
+  const newestFirst = messages.workflows.blanketHolds.before(isTooNew)
+  for (const stored of newestFirst) {
     const { coversUntilMillis, holder } = decode(messages, stored)
     if (coversUntilMillis < fromMillis) return
     yield holder

@@ -84,7 +84,10 @@ const advanceHold = (messages: Messages, hold: BlanketHold, now: ApplyMeta): voi
   const phase = nextPhase(hold, now)
   if (phase === hold.phase) return
   BlanketHolds.setPhase(messages, hold, phase)
-  if (phase === "Replaying") messages.wake(hold.holder, now)
+  if (phase !== "Replaying") return
+  // Unlike a timer or a retry, `wake` keeps the holder's delivery index, so the hold would not notice it.
+  BlanketHolds.markExecutionAsNew(messages, hold)
+  messages.wake(hold.holder, now)
 }
 
 /** A hold goes from `Waiting` through `Replaying` to `Idle`, unless step 3 removes it on the way. */

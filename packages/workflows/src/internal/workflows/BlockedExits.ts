@@ -1,13 +1,19 @@
 /**
- * Wraps Effect's workflow engine, so that a blocked execution (see `Blocking.ts`) never ends its workflow. It
- * may have stopped halfway through a replay, before it has registered the refund of an earlier charge. If it
- * ended the workflow, that refund would be lost.
+ * Wraps Effect's workflow engine, so that a blocked execution never ends its workflow. An execution is one
+ * pass through the workflow's function, and it is blocked if it can't continue for now (see `Blocking.ts`).
+ * It may have stopped halfway through a replay, before it has registered the refund of an earlier charge. If
+ * it ended the workflow, that refund would be lost.
  *
- * So when the function of a blocked execution exits, its result is dropped, and it is suspended. In two cases
- * a suspension won't do, and the execution is abandoned instead (see `Halting.ts`):
+ * So when the function of a blocked execution exits, we drop its result and suspend it. Effect then takes
+ * three steps (in `ClusterWorkflowEngine` and `Workflow.intoResult`), and we add a _guard_ to two of them:
  *
- * - An earlier execution has begun the compensations: `abandonIfCompensating`.
- * - The workflow has an interrupt: `abandonIfInterrupted`.
+ * 1. If the workflow has an interrupt, Effect sets `instance.interrupted`, which cancels the suspension.
+ * 2. It closes the function's `Scope`. That runs the guard `abandonIfCompensating`.
+ * 3. If the workflow is still suspended, it saves that. Otherwise it closes `instance.scope`, which runs the
+ *    guard `abandonIfInterrupted`, and then the compensations.
+ *
+ * A guard that finds its case waits, and then abandons the execution: nothing is saved, no compensation runs,
+ * and the workflow is replayed (see `Halting.ts`).
  */
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -44,30 +50,31 @@ const suspendIfBlocked = <A, E, R>(
       const exit = yield* Effect.exit(restore(body))
       const execution = yield* CurrentExecution
       if (execution === undefined || !isBlocked(execution)) return yield* exit
-      yield* beforeSavingResult(abandonIfCompensating(execution, engine))
-      yield* beforeCompensations(execution, abandonIfInterrupted(execution))
+      yield* registerGuardsForLater(execution, engine)
       return yield* Halting.suspendAfterSteps(execution)
     })
   )
 
-/** Effect closes the function's `Scope` before it saves any result, even a suspension. */
-const beforeSavingResult = <R>(check: Effect.Effect<void, never, R>) => Effect.addFinalizer(() => check)
-
 /**
- * Effect runs the compensations by closing `instance.scope`, and only if the workflow ends. The newest
- * finalizer runs first.
+ * The guards are finalizers, and can't simply run now. The function's fiber is usually already interrupted,
+ * which would cut their waits short, and step 1 has not happened yet.
  */
-const beforeCompensations = ({ instance }: Execution, check: Effect.Effect<void>): Effect.Effect<void> =>
-  Scope.addFinalizer(instance.scope, check)
+const registerGuardsForLater = Effect.fnUntraced(function* (execution: Execution, engine: Engine) {
+  // This adds to the function's `Scope`.
+  yield* Effect.addFinalizer(() => abandonIfCompensating(execution, engine))
+  // A scope runs its newest finalizer first, so this one comes before all compensations.
+  yield* Scope.addFinalizer(execution.instance.scope, abandonIfInterrupted(execution))
+})
 
 /**
- * An earlier execution may have failed and begun its compensations, and this replay is blocked before it has
- * reached that failure. If it were suspended, the compensation note (see `Compensations.ts`) would forbid the
- * retry that it needs.
+ * A workflow that has begun its compensations must not wait for an operator's retry. Suppose that its charge
+ * was declined, its runner stopped after releasing the goods, and this replay is blocked before the charge.
+ * While the cluster still uses version 2 of `ClusterMachine`, that retry would need `--force`, and would then
+ * repeat the charge. Without a suspension, a corrected release finishes the compensations by itself.
  */
 const abandonIfCompensating = Effect.fnUntraced(function* (execution: Execution, engine: Engine) {
-  const note = yield* engine.deferredResult(CompensationNote)
-  if (Option.isNone(note)) return
+  const hasBegunCompensations = Option.isSome(yield* engine.deferredResult(CompensationNote))
+  if (!hasBegunCompensations) return
   yield* reportCannotEnd(execution)
   return yield* Halting.abandonWhenRunnerStops(execution)
 })
@@ -78,15 +85,10 @@ const abandonIfCompensating = Effect.fnUntraced(function* (execution: Execution,
  */
 const replayDelay = "1 minute"
 
-/**
- * Leaves the workflow's interrupt to a later execution. Effect applies an interrupt after the function has
- * suspended (see `InterruptFlag.ts`), so a check before the suspension could miss one.
- */
+/** Leaves the workflow's interrupt to a later execution, which can register all the compensations. */
 const abandonIfInterrupted = Effect.fnUntraced(function* (execution: Execution) {
-  const { abandoned, interrupted } = execution.instance
-  // It is already left to a replay, as when its runner is stopping. Waiting would only delay that.
-  if (abandoned) return
-  if (!interrupted) return
+  // The scope of a suspended execution is closed too, when a later execution ends the workflow.
+  if (!execution.instance.interrupted) return
   yield* reportCannotEnd(execution)
   return yield* Halting.abandonAfter(Effect.sleep(replayDelay), execution)
 })

@@ -34,7 +34,8 @@ export const suspendAfterSteps = (execution: Execution): Effect.Effect<never> =>
 
 /**
  * Waits until the runner stops, which interrupts the wait, and then abandons the execution. Use it where only
- * another release can help. An earlier replay would needlessly repeat the compensations that aren't steps.
+ * another release can help. A replay under this release would be blocked at the same point, and on its way
+ * would repeat the compensations that aren't steps.
  */
 export const abandonWhenRunnerStops = (execution: Execution): Effect.Effect<never> =>
   abandonAfter(Effect.never, execution)
@@ -46,10 +47,14 @@ export const abandonAfter = (wait: Effect.Effect<void>, execution: Execution): E
     Effect.andThen(abandon(execution))
   )
 
+/**
+ * Marks the workflow as abandoned, which makes Effect skip its compensations. Then interrupts the caller, and
+ * the fiber that would save the workflow's result.
+ */
 const abandon = (execution: Execution): Effect.Effect<never> =>
   Effect.suspend(() => {
-    // If a compensation has a timeout around its wait, the caller is only a branch of that timeout. The
-    // saving fiber would then continue, and save a result although compensations were skipped.
+    // The two are usually the same fiber. But inside a compensation with a timeout, the caller is only a
+    // branch of that timeout, and the saving fiber would save a result although compensations were skipped.
     if (execution.savingFiber !== undefined) interruptAsAbandoned(execution.savingFiber)
     return Effect.provideService(abandonCaller, WorkflowInstance, execution.instance)
   })
