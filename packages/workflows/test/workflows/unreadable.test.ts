@@ -187,6 +187,30 @@ describe("a release that can't decode a saved result", () => {
     }).pipe(provideNode)
   )
 
+  it.effect("a timeout's fallback queues no job while the suspension waits for another step", () =>
+    Effect.gen(function* () {
+      const app = Releases.make()
+      const Refunds = DurableQueue.make({ name: "refunds", ...byId })
+      const worker = Caller.asServer(DurableQueue.makeWorker(Refunds, () => app.note("refund")))
+      // It outlasts the timeout, and one `drive`, so the second release runs it again.
+      const slowStep = Activity.make({ name: "slow", execute: Effect.sleep("6 seconds") })
+      const release = (Plan: Plan) => {
+        const orElse = () => DurableQueue.process(Refunds, { id: "1" })
+        const planOrRefund = Effect.timeoutOrElse(planStep(Plan), { duration: "1 second", orElse })
+        return makeRelease(app, {
+          save: Effect.all([slowStep, planOrRefund], { concurrency: 2 }),
+          others: Layer.effectDiscard(Effect.forkScoped(worker))
+        })
+      }
+      const id = yield* app.during(release(OldPlan), startOrder)
+
+      const afterSlowStep = Effect.andThen(drive(Effect.void), drive(Effect.void))
+      const stopped = yield* app.during(release(NewPlan), Effect.andThen(afterSlowStep, show(id)))
+      expect(stopped).toMatchObject({ state: "failed" })
+      expect(app.done).toEqual(["reserve"])
+    }).pipe(provideNode)
+  )
+
   const readers: ReadonlyArray<readonly [string, (Plan: Plan) => Saving["save"]]> = [
     ["a compensation", planStep],
     ["a compensation with a timeout", (Plan) => Effect.ignore(Effect.timeout(planStep(Plan), "3 seconds"))]

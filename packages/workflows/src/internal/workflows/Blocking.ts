@@ -1,11 +1,12 @@
 /**
  * Stops a workflow that can't continue now, but may later, without undoing anything. For example, this
- * release can't decode a saved result, or the gate has refused a call. Such an execution (one pass through
+ * release can't decode a saved result, or a call lacks `Caller.asServer`. Such an execution (one pass through
  * the workflow's function, see `Execution.ts`) is _blocked_. Two rules hold for it:
  *
- * - **Its code can't catch that,** or it would take another branch and save the results. So it starts no step
- *   or child, and no race gets a winner. Only the steps that are already running may finish. This file
- *   enforces that.
+ * - **It starts nothing new,** because its code may be in a branch that a healthy replay would not take, such
+ *   as the fallback of a timeout. Only the steps that are already running may finish. {@link haltIfBlocked}
+ *   enforces that: `layer` calls it for the workflow's own steps, timers and races, and `runner/Gate.ts` for
+ *   other work, such as a child, a job or a call of an entity.
  * - **It never ends its workflow.** `BlockedExits.ts` enforces that.
  *
  * Usually the workflow is suspended. An operator sees it as failed, with the reason. No signal or timer wakes
@@ -65,7 +66,7 @@ const halt = (execution: Execution): Effect.Effect<never> => {
   }
 }
 
-/** Wraps the workflow engine, to halt a blocked execution at each call that would save something. */
+/** Wraps the workflow engine, so that a blocked execution starts no step or timer, and decides no race. */
 export const layer: Layer.Layer<WorkflowEngine, never, WorkflowEngine> = Layer.effect(
   WorkflowEngine,
   WorkflowEngine.useSync((inner): WorkflowEngine["Service"] => ({
@@ -73,13 +74,15 @@ export const layer: Layer.Layer<WorkflowEngine, never, WorkflowEngine> = Layer.e
     // The second check is for an execution that was blocked while the step ran, perhaps by the step itself.
     activityExecute: (activity, attempt) =>
       haltIfBlocked.pipe(Effect.andThen(inner.activityExecute(activity, attempt)), Effect.tap(haltIfBlocked)),
-    execute: (workflow, options) => Effect.andThen(haltIfBlocked, inner.execute(workflow, options)),
+    scheduleClock: (workflow, options) =>
+      Effect.andThen(haltIfBlocked, inner.scheduleClock(workflow, options)),
     // `DurableDeferred.raceAll` saves its winner with this.
     deferredDone: (deferred, options) => Effect.andThen(haltIfBlocked, inner.deferredDone(deferred, options))
   }))
 )
 
-const haltIfBlocked: Effect.Effect<void> = Effect.withFiber((fiber) => {
+/** Does not return if the calling code belongs to a blocked execution. */
+export const haltIfBlocked: Effect.Effect<void> = Effect.withFiber((fiber) => {
   const execution = fiber.getRef(CurrentExecution)
   if (execution === undefined || !isBlocked(execution)) return Effect.void
   // The code of a running step is not halted, so that the step can finish.
