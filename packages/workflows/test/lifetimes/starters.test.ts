@@ -1,5 +1,6 @@
 /** What an operator may do with a child depends on the workflow that has started it. */
 import { assert, describe, expect, it } from "vitest"
+import { blockedErrorName } from "../../src/internal/workflows/Outcome.ts"
 import { compensatingName } from "../../src/internal/workflows/Runs.ts"
 import { bug, completed, declined, failed, setUp } from "../support/WorkflowsByHand.ts"
 
@@ -56,6 +57,15 @@ describe.each(Object.entries(endings))("after the starter %s", (_, end) => {
     assert.strictEqual(machine.stateOf("charge"), "running")
   })
 
+  it("a retry of a child that it had detached and later awaited needs force", () => {
+    const machine = setUpCharge({ detached: true })
+    machine.ask("charge", "order")
+    end(machine)
+    expect(machine.apply({ _tag: "RetryWorkflow", id: "charge", fromStart: false })).toMatchObject(
+      refusedWith("force the retry (--force)")
+    )
+  })
+
   it("version 2 restarts its child without force", () => {
     const machine = setUpCharge({ version: 2 })
     end(machine)
@@ -80,4 +90,50 @@ it("once a starter has read the result of a child that it had detached, that chi
   expect(apply({ _tag: "DeleteWorkflow", id: "charge", force: false })).toMatchObject(
     refusedWith("needs its result")
   )
+})
+
+/** The result with which a runner suspends a workflow that it has blocked. */
+const blocked = {
+  _tag: "Suspended",
+  cause: [{ _tag: "Die", defect: { name: blockedErrorName, message: "a call was refused" } }],
+  failed: true
+}
+
+type Result = { readonly _tag: string }
+
+/** In each case, an order has not ended, and the charge below it has stopped with `result`. */
+const unfinishedOrders: Record<string, (machine: Machine, result: Result) => void> = {
+  "its grandparent is compensating": ({ approve, ask, stop, store }, result) => {
+    ask("order")
+    ask("payment", "order")
+    store("charge", result, "payment")
+    stop("payment", result)
+    approve("order", compensatingName)
+  },
+  "its parent is blocked": ({ ask, stop, store }, result) => {
+    ask("order")
+    store("charge", result, "order")
+    stop("order", blocked)
+  }
+}
+
+describe.each(Object.entries(unfinishedOrders))("while %s", (_, storeOrder) => {
+  it.each([false, true])("a retry of a failed child needs force, with fromStart %s", (fromStart) => {
+    const machine = setUp()
+    storeOrder(machine, failed(bug))
+    const retry = { _tag: "RetryWorkflow", id: "charge", fromStart } as const
+    expect(machine.apply(retry)).toMatchObject(refusedWith("force the retry (--force)"))
+    machine.apply({ ...retry, force: true })
+    assert.strictEqual(machine.stateOf("charge"), "running")
+  })
+
+  it.each([
+    { what: "a blocked child", result: blocked, version: 3 },
+    { what: "a failed child", result: failed(bug), version: 2 }
+  ])("version $version retries $what without force", ({ result, version }) => {
+    const machine = setUp(version)
+    storeOrder(machine, result)
+    machine.apply({ _tag: "RetryWorkflow", id: "charge", fromStart: false })
+    assert.strictEqual(machine.stateOf("charge"), "running")
+  })
 })

@@ -6,16 +6,18 @@
  * Suppose that Order has reserved goods, its child Charge has failed, and a compensation has released the
  * goods. A retry of Order would skip the completed reservation, and charge for goods that are gone. So would
  * a retry of Charge alone. Before a failed workflow runs its compensations or finalizers, it therefore saves
- * a _note_ (see `workflows/Compensations.ts`). An interrupted workflow saves none, and its children can be
- * retried.
+ * a _note_ (see `workflows/Compensations.ts`).
+ *
+ * An interrupted workflow saves no note, although it compensates too. It can never be retried itself, so a
+ * retry of its failed child is the only way to finish that child's work, and needs no `force`.
  *
  * Each check returns `undefined` if it passes. An operator can override all of them with `force`.
  */
-import type { Request } from "../machine/Message.ts"
+import { isSettled, type Request } from "../machine/Message.ts"
 import type { Messages } from "../machine/Messages.ts"
-import { chooseFlag, describe, type Refusal } from "../workflows/Actions.ts"
+import { chooseFlag, describe, isActive, type Refusal } from "../workflows/Actions.ts"
 import { compensatingName, deferredKey } from "../workflows/Runs.ts"
-import { failedAncestorsOf, hasLostStarter } from "./Starters.ts"
+import { ancestorOf, failedAncestorsOf, hasLostStarter } from "./Starters.ts"
 
 export const noteOf = (messages: Messages, run: Request): Request | undefined =>
   messages.withKey(deferredKey(run, compensatingName))
@@ -30,6 +32,22 @@ export const checkNoAncestorCompensated = (messages: Messages, child: Request): 
   const ancestor = failedAncestorsOf(messages, child).find((run) => noteOf(messages, run) !== undefined)
   if (ancestor === undefined) return undefined
   return `its parent ${describe(ancestor)}, and has run compensations or finalizers. Retry the parent instead, or force the retry (--force)`
+}
+
+/**
+ * Refuses to run a child again if the workflow above its failed ancestors has a note, and is still running
+ * its compensations. Suppose that Charge has failed, so Payment has failed, and Order is releasing the
+ * goods.
+ */
+export const checkNoAncestorCompensating = (messages: Messages, child: Request): Refusal | undefined => {
+  const topFailed = failedAncestorsOf(messages, child).at(-1)
+  // A failure that only waits for a retry has not reached Order. It may be that of a compensation's own
+  // child.
+  if (topFailed === undefined || !isSettled(topFailed)) return undefined
+  const ancestor = ancestorOf(messages, topFailed)
+  if (ancestor === undefined || !isActive(ancestor) || noteOf(messages, ancestor) === undefined)
+    return undefined
+  return `its parent ${describe(ancestor)}, and has begun its compensations or finalizers. When it has ended, retry the parent instead, or force the retry (--force)`
 }
 
 /**

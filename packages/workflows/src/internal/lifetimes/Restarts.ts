@@ -27,6 +27,7 @@ import type { ClusterState } from "../machine/ClusterState.ts"
 import { clockType, isTombstone, isWorkflowRun, type NewRequest, type Request } from "../machine/Message.ts"
 import type { Messages } from "../machine/Messages.ts"
 import {
+  checkNoBlockedParent,
   checkNotCached,
   checkRetryable,
   deleteStep,
@@ -156,7 +157,9 @@ const checkRisks = (
     checkEach(members, (member) => checkNotLapsed(messages, member)) ??
     checkEach(members, (member) => checkNoChildTaken(messages, member)) ??
     CompensationNotes.checkNoAncestorCompensated(messages, root) ??
-    CompensationNotes.checkNoLostStarter(messages, root)
+    CompensationNotes.checkNoAncestorCompensating(messages, root) ??
+    CompensationNotes.checkNoLostStarter(messages, root) ??
+    checkNoBlockedParent(messages, root)
   )
 }
 

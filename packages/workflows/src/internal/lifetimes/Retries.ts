@@ -102,6 +102,10 @@ const check = (
     Actions.checkNoCompensatingStep(messages, run) ??
     (onlyContinues(run, machineVersion) ? undefined : CompensationNotes.checkNoOwnNote(messages, run)) ??
     CompensationNotes.checkNoAncestorCompensated(messages, run)
-  if (risk !== undefined) return risk
-  return machineVersion >= 3 ? CompensationNotes.checkNoLostStarter(messages, run) : undefined
+  if (risk !== undefined || machineVersion < 3) return risk
+  return (
+    CompensationNotes.checkNoAncestorCompensating(messages, run) ??
+    CompensationNotes.checkNoLostStarter(messages, run) ??
+    Actions.checkNoBlockedParent(messages, run)
+  )
 }

@@ -29,6 +29,7 @@ import * as Lifetimes from "./Lifetimes.ts"
 import * as Marks from "./Marks.ts"
 import * as Restarts from "./Restarts.ts"
 import { markIfShared } from "./SharedChildren.ts"
+import { markIfAwaitedLater } from "./Starters.ts"
 import * as Upgrade from "./Upgrade.ts"
 
 const schemas = {
@@ -118,6 +119,7 @@ const saveOrAnswer = (state: ClusterState, payload: Payload, meta: ApplyMeta, ex
   return save(state, payload, meta, expiry, (original) => {
     Holds.addForDuplicate(messages, request, original, meta)
     markIfShared(messages, request, original, meta)
+    markIfAwaitedLater(messages, request, original, meta)
   })
 }
 

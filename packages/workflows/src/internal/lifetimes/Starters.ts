@@ -1,53 +1,84 @@
 /**
- * Finds the workflows that have started a child, for `Restarts.ts` and `CompensationNotes.ts`. A run is the
- * stored request that executes a workflow, and a child's starter is the parent that has asked for it first
- * (see `Lifetimes.ts`).
+ * Finds the workflows above a child, for `Restarts.ts` and `CompensationNotes.ts`. A run is the stored
+ * request that executes a workflow, and a child's starter is the workflow that has asked for it first (see
+ * `Lifetimes.ts`).
  *
- * A child's run names its starter only by its key. That starter may have expired since, and another workflow
- * may have taken the key.
+ * A child's run names its starter only by its key, in the field `parent`. The _key owner_ is whatever is
+ * stored under that key now. Usually it is the starter. But it is a tombstone if the starter was deleted, and
+ * it can be an unrelated, newer workflow if the starter has expired.
  */
-import { isTombstone, type Request } from "../machine/Message.ts"
+import type { ApplyMeta } from "@effect-raft/core/StateMachine"
+import { isTombstone, isWorkflowRun, type NewRequest, type Request } from "../machine/Message.ts"
 import type { Messages } from "../machine/Messages.ts"
 import { outcomeOf } from "../workflows/Outcome.ts"
-import { isDetached, parentsOf } from "../workflows/Runs.ts"
+import { isDetached } from "../workflows/Runs.ts"
 import * as Marks from "./Marks.ts"
 
-/**
- * Whether `run` has started `child`, as opposed to a workflow with another key or an earlier one with its
- * key.
- */
+/** Whether `run` has started `child`, and has not merely taken over the key of the workflow that did. */
 export const isStarterOf = (messages: Messages, run: Request, child: Request): boolean => {
   if (child.parent !== run.primaryKey) return false
-  // A child that waits for its restart is an exception, because its starter already has a newer run.
-  if (Marks.has(messages, child, "restart")) return true
-  return run.arrival < child.arrival
+  // A starter is stored before its child, unless both are being run again from the start. That replaces their
+  // runs one by one, the starter's first. Until it is the child's turn, the child has the mark "restart".
+  const wasStoredFirst = run.arrival < child.arrival
+  return wasStoredFirst || Marks.has(messages, child, "restart")
 }
 
-/** Whether a starter has waited for this child, and has since been deleted or has expired. */
+/** Whether the child's starter has awaited it, and has since been deleted or has expired. */
 export const hasLostStarter = (messages: Messages, child: Request): boolean => {
-  const hadWaitingStarter = child.parent !== null && !isDetached(child)
-  if (!hadWaitingStarter) return false
+  if (!wasAwaitedByStarter(messages, child)) return false
   const keyOwner = messages.withKey(child.parent)
   return keyOwner === undefined || isTombstone(keyOwner) || !isStarterOf(messages, keyOwner, child)
 }
 
 /**
- * The failed workflows above this child, nearest first. If Order has started Payment, and Payment has started
- * Charge, those of Charge are Payment and Order. The list ends before a starter that has not failed, or has
- * not waited for its child.
+ * The key owner, if the child's starter has awaited it.
+ *
+ * This does not ask {@link isStarterOf}, because version 2 of `ClusterMachine` didn't, and its logs must
+ * replay to the same state. An unrelated key owner can only cause a retry to need `force`, and from version 3
+ * on, {@link hasLostStarter} demands that anyway.
+ */
+export const ancestorOf = (messages: Messages, child: Request): Request | undefined =>
+  wasAwaitedByStarter(messages, child) ? messages.withKey(child.parent) : undefined
+
+/**
+ * Follows {@link ancestorOf} upwards for as long as it finds failed workflows. If Order has awaited Payment,
+ * Payment has awaited Charge, and all have failed, the list for Charge is Payment and then Order.
  */
 export const failedAncestorsOf = (messages: Messages, child: Request): ReadonlyArray<Request> => {
   const ancestors: Array<Request> = []
-  let starter = waitingStarterOf(messages, child)
-  while (starter !== undefined && outcomeOf(starter).state === "failed") {
-    // Two workflows can name each other if one has expired and was started again.
-    const isCycle = starter === child || ancestors.includes(starter)
+  let ancestor = ancestorOf(messages, child)
+  while (ancestor !== undefined && outcomeOf(ancestor).state === "failed") {
+    // Two workflows can name each other if one has expired, and the other has started it again.
+    const isCycle = ancestor === child || ancestors.includes(ancestor)
     if (isCycle) break
-    ancestors.push(starter)
-    starter = waitingStarterOf(messages, starter)
+    ancestors.push(ancestor)
+    ancestor = ancestorOf(messages, ancestor)
   }
   return ancestors
 }
 
-const waitingStarterOf = (messages: Messages, child: Request): Request | undefined =>
-  parentsOf(messages, child).find(({ primaryKey }) => primaryKey === child.parent)
+/** Whether the starter has asked for the child's result, either when it started the child, or later. */
+const wasAwaitedByStarter = (messages: Messages, child: Request): boolean => {
+  if (child.parent === null) return false
+  if (Marks.has(messages, child, "awaitedLater")) return true
+  // The requests to the child include its own run.
+  const requests = messages.eachOfEntity(child.entityType, child.entityId)
+  return requests.some((request) => request.parent === child.parent && !isDetached(request))
+}
+
+/**
+ * Call this when `request` asks for a child that is already stored. If the starter had detached that child,
+ * and now awaits it, a mark records that. The starter's hold on the child says so too, but is deleted with
+ * the starter, just when {@link hasLostStarter} needs it.
+ */
+export const markIfAwaitedLater = (
+  messages: Messages,
+  request: NewRequest,
+  child: Request,
+  meta: ApplyMeta
+): void => {
+  if (meta.machineVersion < 3 || !isWorkflowRun(request)) return
+  const isFromStarter = request.parent === child.parent
+  if (isFromStarter && isDetached(child) && !isDetached(request))
+    Marks.add(messages, child, { kind: "awaitedLater" }, meta)
+}
