@@ -37,11 +37,11 @@ export const cases: ReadonlyArray<Case> = [
 ]
 
 /** How many workflows a round runs. With `--quick`, the sizes that the cases name are divided too. */
-const fullSizes = { manyCallers: 320, oneCaller: 30, waiters: 3, besideSleepers: 128, divisor: 1 }
+const fullSizes = { manyCallers: 320, oneCaller: 30, waiters: 6, besideSleepers: 128, divisor: 1 }
 const quickSizes = { manyCallers: 8, oneCaller: 3, waiters: 1, besideSleepers: 3, divisor: 100 }
 
 /** The sides warm up in turns, because a Node process that has been idle for minutes is slow again. */
-const warmUp = { turns: 5, sequencesPerTurn: 300 }
+const warmUp = { turns: 5, sequencesPerTurn: 500 }
 
 type Measure = (side: Rounds.Side) => Effect.Effect<Figures, BenchFailed>
 
