@@ -73,7 +73,10 @@ layer(NodeServices.layer)((it) => {
     "the scenario %s has three recorded runs, with the same number of measurements in each",
     (scenario) =>
       Effect.gen(function* () {
-        const measurements = yield* readRecorded(scenario)
+        // The cases of `postgres` with workflows need only one run.
+        const measurements = (yield* readRecorded(scenario)).filter(
+          (measured) => !("workflows" in measured.case)
+        )
         // Some parts of a scenario can be recorded separately, so their runs are counted separately: the
         // cases of `compare` with large values (the field `values`), those of `postgres` with `lanes`, and
         // each API of `overload` (the field `door`).
@@ -104,6 +107,12 @@ layer(NodeServices.layer)((it) => {
       scenario: "overload",
       edit: withoutLines(/"http","load":3/),
       message: /"door http, load 3" in 0 of/
+    },
+    {
+      flaw: "lacks the workflows",
+      scenario: "postgres",
+      edit: withoutLines(/"workflows":/),
+      message: /"workflows sequences, callers 64" in 0 of the 1 runs/
     },
     {
       flaw: "is cut off",

@@ -16,6 +16,7 @@ import { capacityMultiples } from "../overload/Figures.ts"
 import * as Lanes from "../postgres/Lanes.ts"
 import * as Operations from "../postgres/Operations.ts"
 import { maxSubscribers } from "../postgres/Tables.ts"
+import * as Workflows from "../postgres/Workflows.ts"
 import * as Runs from "../Runs.ts"
 import { BenchFailed } from "../Scenario.ts"
 
@@ -50,13 +51,17 @@ const overloadCases = Object.keys(overloadApis).flatMap((door) =>
 const hasFields = (measurement: Measurement, fields: Case): boolean =>
   Object.entries(fields).every(([name, value]) => measurement.case[name] === value)
 
+const requireRuns = (minRuns: number, cases: ReadonlyArray<Case>) =>
+  cases.map((required) => ({ required, minRuns }))
+
 /** The published scenarios, each with the cases that it must have, and in how many runs. */
 const requirements = {
-  postgres: { cases: postgresCases, minRuns: Runs.minRuns },
-  compare: { cases: compareCases, minRuns: Runs.minRuns },
-  overload: { cases: overloadCases, minRuns: Runs.minRuns },
+  // The tables about workflows compare the rounds of one run; see `WorkflowReport.ts`.
+  postgres: [...requireRuns(Runs.minRuns, postgresCases), ...requireRuns(1, Workflows.cases)],
+  compare: requireRuns(Runs.minRuns, compareCases),
+  overload: requireRuns(Runs.minRuns, overloadCases),
   // This scenario is a simulation in virtual time. All its runs give the same figures, so one is enough.
-  regions: { cases: [{ regions: 3 }, { regions: 5 }], minRuns: 1 }
+  regions: requireRuns(1, [{ regions: 3 }, { regions: 5 }])
 }
 
 export type Scenario = keyof typeof requirements
@@ -65,10 +70,9 @@ export const scenarios: ReadonlyArray<Scenario> = Record.keys(requirements)
 
 /** Reads the file of one scenario in `folder`, and fails unless each required case is in enough runs. */
 export const read = Effect.fnUntraced(function* (folder: string, scenario: Scenario) {
-  const { cases, minRuns } = requirements[scenario]
   const file = NodePath.join(folder, `${scenario}.jsonl`)
   const measurements: ReadonlyArray<Measurement> = yield* MeasurementFile.read(file)
-  for (const required of cases) {
+  for (const { minRuns, required } of requirements[scenario]) {
     const matching = measurements.filter((measurement) => hasFields(measurement, required))
     const runs = new Set(matching.map(({ run }) => run)).size
     if (runs < minRuns) {

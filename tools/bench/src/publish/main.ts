@@ -1,8 +1,7 @@
 /**
  * The command `pnpm docs:performance`. From the measurements in docs/measurements, it rewrites the tables in
- * README.md and docs/PERFORMANCE.md, and draws the charts in docs/charts. Given the names of scenarios, it
- * rewrites only their tables and charts. If a case has too few recorded runs, it fails before it has changed
- * any file.
+ * `Published.pages`, and draws the charts in docs/charts. Given the names of scenarios, it rewrites only
+ * their tables and charts. If a case has too few recorded runs, it fails before it has changed any file.
  */
 import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
 import * as NodeServices from "@effect/platform-node/NodeServices"
