@@ -16,8 +16,10 @@
 import { isSettled, type Request } from "../machine/Message.ts"
 import type { Messages } from "../machine/Messages.ts"
 import { chooseFlag, describe, isActive, type Refusal } from "../workflows/Actions.ts"
+import { outcomeOf } from "../workflows/Outcome.ts"
 import { compensatingName, deferredKey } from "../workflows/Runs.ts"
-import { ancestorOf, failedAncestorsOf, hasLostStarter } from "./Starters.ts"
+import { isAwaited } from "./AwaitedChildren.ts"
+import { hasStoredStarter } from "./Starters.ts"
 
 export const noteOf = (messages: Messages, run: Request): Request | undefined =>
   messages.withKey(deferredKey(run, compensatingName))
@@ -44,7 +46,7 @@ export const checkNoAncestorCompensating = (messages: Messages, child: Request):
   // A failure that only waits for a retry has not reached Order. It may be that of a compensation's own
   // child.
   if (topFailed === undefined || !isSettled(topFailed)) return undefined
-  const ancestor = ancestorOf(messages, topFailed)
+  const ancestor = waitingParentOf(messages, topFailed)
   if (ancestor === undefined || !isActive(ancestor) || noteOf(messages, ancestor) === undefined)
     return undefined
   return `its parent ${describe(ancestor)}, and has begun its compensations or finalizers. When it has ended, retry the parent instead, or force the retry (--force)`
@@ -56,6 +58,33 @@ export const checkNoAncestorCompensating = (messages: Messages, child: Request):
  */
 export const checkNoLostStarter = (messages: Messages, child: Request): Refusal | undefined => {
   const runs = [child, ...failedAncestorsOf(messages, child)]
-  if (!runs.some((run) => hasLostStarter(messages, run))) return undefined
+  const hasLostStarter = (run: Request): boolean =>
+    isAwaited(messages, run) && !hasStoredStarter(messages, run)
+  if (!runs.some(hasLostStarter)) return undefined
   return "a parent that waited for it was deleted or has expired, so compensations may have undone that parent's steps. If it should still run, force the retry (--force)"
 }
+
+/**
+ * Follows {@link waitingParentOf} upwards for as long as it finds failed workflows. If Order has awaited
+ * Payment, Payment has awaited Charge, and all have failed, the list for Charge is Payment and then Order.
+ */
+const failedAncestorsOf = (messages: Messages, child: Request): ReadonlyArray<Request> => {
+  const ancestors: Array<Request> = []
+  let ancestor = waitingParentOf(messages, child)
+  while (ancestor !== undefined && outcomeOf(ancestor).state === "failed") {
+    // Two workflows can name each other if one has expired, and the other has started it again.
+    const isCycle = ancestor === child || ancestors.includes(ancestor)
+    if (isCycle) break
+    ancestors.push(ancestor)
+    ancestor = waitingParentOf(messages, ancestor)
+  }
+  return ancestors
+}
+
+/**
+ * What is stored under the key of an awaited child's starter. If that is no longer the starter, the checks
+ * read the wrong workflow's note, but {@link checkNoLostStarter} then refuses the retry anyway. Version 2 of
+ * `ClusterMachine` lacks that check, and its logs replay through this function, so it must not change.
+ */
+const waitingParentOf = (messages: Messages, child: Request): Request | undefined =>
+  isAwaited(messages, child) ? messages.withKey(child.parent) : undefined

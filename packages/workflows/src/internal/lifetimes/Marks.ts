@@ -8,7 +8,9 @@ import * as Bookkeeping from "./Bookkeeping.ts"
 export type Mark =
   /** Someone other than the workflow's starter has asked for it (see `SharedChildren.ts`). */
   | { readonly kind: "shared" }
-  /** The workflow's starter had detached it, and has later asked for its result (see `Starters.ts`). */
+  /**
+   * The workflow's starter had detached it, and has later asked for its result (see `AwaitedChildren.ts`).
+   */
   | { readonly kind: "awaitedLater" }
   /**
    * The workflow runs from its start when it is next asked for, because its ancestor `owner` was restarted

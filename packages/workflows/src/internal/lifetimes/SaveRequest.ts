@@ -20,6 +20,7 @@ import {
 } from "../machine/Message.ts"
 import { IdTaken, MessagesFull } from "../machine/MessageError.ts"
 import { type Expiry, type Limits, type Messages, pastRetention } from "../machine/Messages.ts"
+import { markIfAwaitedLater } from "./AwaitedChildren.ts"
 import * as Deletions from "./Deletions.ts"
 import * as EarlierRules from "./EarlierRules.ts"
 import * as ExpiryOfVersion2 from "./ExpiryOfVersion2.ts"
@@ -29,7 +30,6 @@ import * as Lifetimes from "./Lifetimes.ts"
 import * as Marks from "./Marks.ts"
 import * as Restarts from "./Restarts.ts"
 import { markIfShared } from "./SharedChildren.ts"
-import { markIfAwaitedLater } from "./Starters.ts"
 import * as Upgrade from "./Upgrade.ts"
 
 const schemas = {

@@ -3,24 +3,28 @@
  * `SaveRequest` and `SaveReplies` drive it. A child is kept for the parents to which it has a stored link,
  * because those ask for it again when they are replayed (see `Lifetimes.ts`).
  *
- * Suppose that under version 0, Receipt has asked for Charge after Charge had ended, and now sleeps. Version
- * 0 stored no link between them, so Charge could expire, and Receipt's replay would charge again. Only a
+ * A workflow has _stopped_ if no runner is executing it: it is suspended, or it has a result. The run's
+ * `endedMillis` is the time of that stop, and is `null` again once the workflow is woken.
+ *
+ * Suppose that Receipt has asked for Charge after Charge had ended, and now sleeps. An earlier version may
+ * have stored no link between them, so Charge could expire, and Receipt's replay would charge again. Only a
  * replay can show which children Receipt needs. So the upgrade takes three steps:
  *
- * 1. It gives each workflow that can still run a _blanket hold_, which keeps every workflow that had ended
- *    when this _holder_ stopped. Nothing expires until all these holds are added.
+ * 1. It gives each workflow that can still run a _blanket hold_, which keeps every workflow that had stopped
+ *    before this _holder_ last did. Nothing expires until all these holds are added.
  * 2. It wakes each suspended holder. The replay asks for its children again, which now stores the links.
- * 3. It removes the blanket hold when that replay has suspended again. A failed holder is not replayed until
- *    an operator retries it, so its hold may lapse first (see `Lapses.ts`).
+ * 3. It removes the blanket hold once that replay has suspended again, completed or been interrupted. A
+ *    failed holder is not replayed until an operator retries it, so its hold may lapse first (see
+ *    `Lapses.ts`).
  *
  * Each command does only a little of this. Visiting all workflows at once could block the nodes for longer
  * than an election timeout. And a runner reads its messages in order, so if all holders were woken at once,
  * new workflows, approvals and timers would wait for all the replays. So each hold has a _phase_, which says
  * where it is in the queue for step 2 (see {@link nextPhase}).
  *
- * Step 1 begins with the first command after the switch of versions. It can't begin in `migrate`, the
- * function that converts a state machine's state for a new version: a node also calls that on its live state
- * before the switch, to answer a query of the new version, and would then differ from the other nodes.
+ * Step 1 begins with the first command after the switch of versions, and not in the state machine's
+ * `migrate`. A node may call `migrate` before the switch, so that function must not change the stored
+ * requests.
  */
 import type { ApplyMeta } from "@effect-raft/core/StateMachine"
 import type { ClusterState } from "../machine/ClusterState.ts"
@@ -84,8 +88,11 @@ const advanceHold = (messages: Messages, hold: BlanketHold, now: ApplyMeta): voi
   const phase = nextPhase(hold, now)
   if (phase === hold.phase) return
   BlanketHolds.setPhase(messages, hold, phase)
-  if (phase !== "Replaying") return
-  // Unlike a timer or a retry, `wake` keeps the holder's delivery index, so the hold would not notice it.
+  if (phase === "Replaying") beginReplay(messages, hold, now)
+}
+
+/** Wakes the holder. This replay stores all its links, so step 3 must not ask for another one. */
+const beginReplay = (messages: Messages, hold: BlanketHold, now: ApplyMeta): void => {
   BlanketHolds.markExecutionAsNew(messages, hold)
   messages.wake(hold.holder, now)
 }
@@ -97,9 +104,9 @@ const nextPhase = ({ holder, phase }: BlanketHold, now: Moment): Phase => {
       // Something else, such as a timer, may have woken the holder meanwhile.
       return isSuspended(holder) ? "Replaying" : "Idle"
     case "Replaying": {
-      const hasEnded = holder.endedMillis !== null
+      const hasStopped = holder.endedMillis !== null
       const takesTooLong = now.timestampMillis >= holder.openedMillis + replayTimeoutMillis
-      return hasEnded || takesTooLong ? "Idle" : "Replaying"
+      return hasStopped || takesTooLong ? "Idle" : "Replaying"
     }
     case "Idle":
       return "Idle"
@@ -128,7 +135,10 @@ export const handleReply = (messages: Messages, requestId: string, now: ApplyMet
   }
 }
 
-/** Version 2 misses the hold of a workflow whose run a restart has replaced, and so keeps that hold. */
+/**
+ * Finds the hold of the run with this id. Version 2 misses it if a restart has given the holder a new run,
+ * and so never removes it. That fault must stay, so that the logs of version 2 replay to the same state.
+ */
 const findHold = (messages: Messages, requestId: string, machineVersion: number): BlanketHold | undefined => {
   if (machineVersion < 3) return BlanketHolds.withOriginalRunId(messages, requestId)
   const [request] = messages.withIds([requestId])

@@ -4,16 +4,17 @@
  * It may have stopped halfway through a replay, before it has registered the refund of an earlier charge. If
  * it ended the workflow, that refund would be lost.
  *
- * So when the function of a blocked execution exits, we drop its result and suspend it. Effect then takes
- * three steps (in `ClusterWorkflowEngine` and `Workflow.intoResult`), and we add a _guard_ to two of them:
+ * So when the function of a blocked execution exits, we drop its result and suspend it, and it waits for an
+ * operator's retry. In two cases it must not suspend. A _guard_ then abandons the execution instead: nothing
+ * is saved, no compensation runs, and the workflow is replayed (see `Halting.ts`).
  *
- * 1. If the workflow has an interrupt, Effect sets `instance.interrupted`, which cancels the suspension.
- * 2. It closes the function's `Scope`. That runs the guard `abandonIfCompensating`.
- * 3. If the workflow is still suspended, it saves that. Otherwise it closes `instance.scope`, which runs the
- *    guard `abandonIfInterrupted`, and then the compensations.
+ * ```text
+ * case                             guard                  runs when Effect closes  the replay comes
+ * compensations have begun before  abandonIfCompensating  the function's Scope     on the next runner
+ * the workflow has an interrupt    abandonIfInterrupted   instance.scope           after a minute
+ * ```
  *
- * A guard that finds its case waits, and then abandons the execution: nothing is saved, no compensation runs,
- * and the workflow is replayed (see `Halting.ts`).
+ * `Execution.ts` lists when Effect closes these scopes. Both come before it saves anything.
  */
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -57,7 +58,7 @@ const suspendIfBlocked = <A, E, R>(
 
 /**
  * The guards are finalizers, and can't simply run now. The function's fiber is usually already interrupted,
- * which would cut their waits short, and step 1 has not happened yet.
+ * which would cut their waits short, and Effect has not yet looked for an interrupt of the workflow.
  */
 const registerGuardsForLater = Effect.fnUntraced(function* (execution: Execution, engine: Engine) {
   // This adds to the function's `Scope`.
@@ -67,10 +68,11 @@ const registerGuardsForLater = Effect.fnUntraced(function* (execution: Execution
 })
 
 /**
- * A workflow that has begun its compensations must not wait for an operator's retry. Suppose that its charge
- * was declined, its runner stopped after releasing the goods, and this replay is blocked before the charge.
- * While the cluster still uses version 2 of `ClusterMachine`, that retry would need `--force`, and would then
- * repeat the charge. Without a suspension, a corrected release finishes the compensations by itself.
+ * A workflow that was halfway through its compensations has already failed, and only has to finish them. The
+ * next release does that by itself, so this spares the operator a retry. That matters most during a rolling
+ * upgrade: version 2 of `ClusterMachine` retries such a workflow by running its failed step again.
+ *
+ * A workflow saves the deferred `CompensationNote` before its first compensation.
  */
 const abandonIfCompensating = Effect.fnUntraced(function* (execution: Execution, engine: Engine) {
   const hasBegunCompensations = Option.isSome(yield* engine.deferredResult(CompensationNote))
@@ -85,9 +87,13 @@ const abandonIfCompensating = Effect.fnUntraced(function* (execution: Execution,
  */
 const replayDelay = "1 minute"
 
-/** Leaves the workflow's interrupt to a later execution, which can register all the compensations. */
+/**
+ * Effect turns the suspension of an interrupted workflow into its end, and would now run the compensations
+ * that this execution has registered. This leaves the interrupt to a later one, which can register them all.
+ */
 const abandonIfInterrupted = Effect.fnUntraced(function* (execution: Execution) {
-  // The scope of a suspended execution is closed too, when a later execution ends the workflow.
+  // Without an interrupt, this execution has suspended long ago. Its scope is closing only because a later
+  // execution is ending the workflow, which must not be held up.
   if (!execution.instance.interrupted) return
   yield* reportCannotEnd(execution)
   return yield* Halting.abandonAfter(Effect.sleep(replayDelay), execution)
