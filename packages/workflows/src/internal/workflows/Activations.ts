@@ -1,0 +1,65 @@
+/**
+ * Lets a runner activate many workflows at once. An _activation_ is the time for which a workflow's entity is
+ * in memory. It begins with a message for the entity, and ends when the entity is idle or its shard moves.
+ * `RaftClusterStorage.layer` puts this around Effect's `Sharding`, through which the workflow engine
+ * registers its entities.
+ *
+ * One fiber of Effect delivers all messages of a runner, and waits while a new entity builds its handlers.
+ * For a workflow, that build reads the storage, which takes round trips to a quorum. So this file gives
+ * Effect handlers at once, and builds the real ones in the background (see `HandlerBuilds.ts`).
+ */
+import { Sharding } from "effect/cluster/Sharding"
+import * as Context from "effect/Context"
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import * as Scope from "effect/Scope"
+import * as Semaphore from "effect/Semaphore"
+import { isWorkflowEntity } from "../machine/Message.ts"
+import * as HandlerBuilds from "./HandlerBuilds.ts"
+
+/**
+ * The engine keeps one cache for each value of this service, and drops a workflow's compensations when the
+ * scope closes. Effect does not export it, so this repeats its key. If Effect changed the key, every workflow
+ * would fail to start, and so would the tests.
+ */
+export class ActivationScope extends Context.Service<ActivationScope, Scope.Scope>()(
+  "effect/cluster/internal/CurrentActivationScope"
+) {}
+
+/**
+ * How many workflows a runner activates at a time. If the cluster is overloaded and reads are slow, new
+ * workflows thus begin more slowly, and those that have begun can finish.
+ */
+const maxConcurrentBuilds = 64
+
+const make = Effect.gen(function* () {
+  const sharding = yield* Sharding
+  const buildPermits = Semaphore.makeUnsafe(maxConcurrentBuilds)
+  /** After a defect, Effect builds an entity's handlers again, and they must get the same scope. */
+  const lastingScopes = new WeakMap<Scope.Scope, Scope.Scope>()
+
+  const buildInBackground = Effect.fnUntraced(function* (
+    build: Effect.Effect<HandlerBuilds.Handlers>,
+    tags: Iterable<string>
+  ) {
+    // When this function has returned, Effect adds the finalizer that lets a stopping entity finish its work.
+    // Whatever is added to the activation's scope after that is closed before it, so a workflow that ended
+    // during the stop would have lost its compensations. The real handlers therefore get this older scope.
+    const lastingScope = lastingScopes.getOrInsertComputed(yield* ActivationScope, Scope.forkUnsafe)
+    const context = Context.add(yield* Effect.context(), ActivationScope, lastingScope)
+    const { handle } = HandlerBuilds.startUnsafe(buildPermits.withPermit(build), context, yield* Effect.scope)
+    return HandlerBuilds.toHandlers(tags, handle)
+  })
+
+  return Sharding.of({
+    ...sharding,
+    registerEntity: (entity, build, options) => {
+      if (!isWorkflowEntity(entity.type)) return sharding.registerEntity(entity, build, options)
+      const tags = Array.from(entity.protocol.requests.keys())
+      // The engine does not export the types of its handlers.
+      return sharding.registerEntity(entity, buildInBackground(build as never, tags) as never, options)
+    }
+  })
+})
+
+export const layer: Layer.Layer<Sharding, never, Sharding> = Layer.effect(Sharding, make)
