@@ -200,5 +200,6 @@ export const queries = [
   { _tag: "RunnersWithShards" },
   { _tag: "IsPaused" },
   { _tag: "HasElement", queue: "mail", id: "1" },
-  { _tag: "MessageUsage", nowMillis: 100_000 }
+  { _tag: "MessageUsage", nowMillis: 100_000 },
+  { _tag: "SavedSteps", entityType: "Workflow/Trip", entityId: "401" }
 ]

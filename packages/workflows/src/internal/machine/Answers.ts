@@ -59,7 +59,7 @@ export interface RepliesAnswer {
  * An answer to a query takes no further request once it exceeds this size, because remote clients accept only
  * answers of limited size.
  */
-const maxAnswerBytes = 4 * 1024 * 1024
+export const maxAnswerBytes = 4 * 1024 * 1024
 
 /** An estimate of what a reply adds to an answer, apart from its body. */
 const replyOverheadBytes = 64

@@ -73,14 +73,17 @@ class DescribedPersistenceError extends PersistenceError {
 }
 
 /**
- * Answers `false` for a query that the cluster does not know yet, because a node runs an earlier release.
+ * Gives `answer` for a query that the cluster does not know yet, because a node runs an earlier release.
  * Waiting for the query would stop all work during an upgrade.
  */
-export const falseIfUnknown = (query: Effect.Effect<boolean, RaftError>): Effect.Effect<boolean, RaftError> =>
+export const answerIfUnknown = <A>(
+  query: Effect.Effect<A, RaftError>,
+  answer: A
+): Effect.Effect<A, RaftError> =>
   Effect.catchIf(
     query,
     ({ reason }) => specificOf(reason)._tag === "VersionNotActive",
-    () => Effect.succeed(false)
+    () => Effect.succeed(answer)
   )
 
 /**

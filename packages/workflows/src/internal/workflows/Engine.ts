@@ -14,6 +14,7 @@ import { WorkflowEngine } from "effect/workflow/WorkflowEngine"
 import * as AbandonedInterrupts from "../runner/AbandonedInterrupts.ts"
 import * as GatedEngine from "../runner/GatedEngine.ts"
 import * as StepEngine from "../steps/StepEngine.ts"
+import * as StepCache from "../storage/StepCache.ts"
 import * as BlockedExits from "./BlockedExits.ts"
 import * as Blocking from "./Blocking.ts"
 import * as ChildWakeUps from "./ChildWakeUps.ts"
@@ -55,6 +56,7 @@ export const layer = layerTop.pipe(
   Layer.provide(GatedEngine.layer),
   // Below `Mistakes`, because it can execute a step twice, which would look like a name that is used twice.
   Layer.provide(StepEngine.layer),
+  Layer.provide(StepCache.layer),
   Layer.provide(ChildWakeUps.layer),
   Layer.provide(Layer.provide(ClusterWorkflowEngine.layer, ChildWakeUps.layerSharding))
 )
