@@ -107,7 +107,7 @@ const makeFamily = Effect.fnUntraced(function* (
 
 it.effect.each([
   { child: "a child", isSignalledEarly: false },
-  { child: "a child that was signalled before its start, and", isSignalledEarly: true }
+  { child: "a child with an early signal", isSignalledEarly: true }
 ])("$child whose runner stops just after its interrupt compensates once, and wakes its parent", (example) =>
   Effect.gen(function* () {
     const { call, cluster, ...family } = yield* makeFamily(
