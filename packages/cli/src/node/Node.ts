@@ -98,8 +98,8 @@ const toCommandFailed = (error: { readonly message: string }): CommandFailed =>
   new CommandFailed({ message: error.message, exitCode: Runtime.getErrorExitCode(error) })
 
 /**
- * Browsers and `fetch` refuse to connect to certain ports, such as 6000. That is only worth a warning,
- * because `curl` and the library's clients still work.
+ * Browsers and `fetch`, which the CLI uses, refuse to connect to certain ports, such as 6000. That is only
+ * worth a warning, because `curl` and the library's clients still work.
  */
 const warnOfBlockedPort = (httpUrl: string): Effect.Effect<void> => {
   const port = Number(new URL(httpUrl).port)

@@ -1,6 +1,7 @@
-/** Redirects and proxies between the CLI and an `http:` endpoint. All servers here are fakes on loopback. */
+/** Redirects, proxies and the limits of `fetch` at an `http:` endpoint. All servers are fakes on loopback. */
 import { expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
+import { setTimeout } from "node:timers/promises"
 import * as Command from "../../../../tests/support/Command.ts"
 import * as InProcess from "../../../../tests/support/InProcess.ts"
 import * as LongTimeouts from "../../../../tools/vitest/LongTimeouts.ts"
@@ -38,56 +39,59 @@ const startLeader = Effect.fnUntraced(function* (
   return { url, writes }
 })
 
-Command.scenario("all requests follow a redirect to another origin, but without the password", () =>
+Command.scenario("a redirect is not followed, and the error names its target", () =>
   Effect.gen(function* () {
     const leader = yield* startLeader()
     const url = yield* FakeServer.start((request) =>
-      Response.redirect(leader.url + new URL(request.url).pathname, request.method === "GET" ? 302 : 307)
+      Response.redirect(leader.url + new URL(request.url).pathname, 307)
     )
-    yield* InProcess.run(transferAt(url))
-    expect(leader.writes).toEqual([{ url: leader.url + writePath, authorization: null }])
+    const { code, errorLines } = yield* InProcess.run(["transfer", "-e", url, "--timeout", "1000"])
+    expect(errorLines.join()).toContain(`a redirect with status 307 to ${leader.url}/status was not followed`)
+    expect([code, leader.writes]).toEqual([ExitCode.unavailable, []])
   })
 )
 
-Command.scenario("a write keeps its password and its body in a redirect within its origin", () =>
-  Effect.gen(function* () {
-    const { url, writes } = yield* startLeader(async (request) =>
-      request.url.endsWith(writePath)
-        ? Response.redirect(new URL("/moved", request.url), 308)
-        : Response.json({ leader: ((await request.json()) as { readonly to: string }).to })
-    )
-    const { outputLines } = yield* InProcess.run([...transferAt(url), "--to", "n1"])
-    expect(outputLines).toEqual(["n1 is the leader"])
-    expect(writes.at(-1)).toEqual({ url: `${url}/moved`, authorization })
-  })
-)
-
-for (const [status, scheme] of [
-  [302, "http:"],
-  [303, "http:"],
-  [307, "ftp:"]
-] as const)
-  Command.scenario(`a write that is redirected with ${status} to ${scheme} has an unknown outcome`, () =>
-    Effect.gen(function* () {
-      // If the CLI followed with a GET, the 404 would suggest that nothing has changed.
-      const { url } = yield* startLeader((request) =>
-        Response.redirect(request.url.replace("http:", scheme), status)
-      )
-      const { code, errorLines } = yield* InProcess.run(transferAt(url))
-      expect(errorLines.join()).toContain(`status ${status}`)
-      expect(code).toBe(ExitCode.outcomeUnknown)
-    })
+for (const status of [302, 307])
+  Command.scenario(
+    `a write that is redirected with ${status} has an unknown outcome, and is not repeated`,
+    () =>
+      Effect.gen(function* () {
+        // If the CLI followed with a GET, the 404 would suggest that nothing has changed.
+        const { url, writes } = yield* startLeader((request) => Response.redirect(request.url, status))
+        const { code, errorLines } = yield* InProcess.run(transferAt(url))
+        expect(errorLines.join()).toContain(`status ${status}`)
+        expect([code, writes.length]).toEqual([ExitCode.outcomeUnknown, 1])
+      })
   )
 
-Command.scenario("a redirect to a URL with a user name is reported, and not followed", () =>
+Command.scenario("a port that fetch blocks is reported with the way out, and the write has no effect", () =>
   Effect.gen(function* () {
-    // `node:http` would throw when it decodes this name.
-    const { url } = yield* startLeader((request) =>
-      Response.redirect(request.url.replace("//", "//%zz@"), 307)
-    )
-    const { code, errorLines } = yield* InProcess.run(transferAt(url))
-    expect(errorLines.join()).toContain("status 307")
-    expect(code).toBe(ExitCode.outcomeUnknown)
+    const blockedPort = 6566
+    const url = yield* FakeServer.start(() => Response.json(FakeStatus.of("n2")), blockedPort)
+    const { code, errorLines } = yield* InProcess.run(["transfer", "-e", url, "--timeout", "200"])
+    expect(errorLines.join()).toContain("(bad port). Give the node or your tunnel another port")
+    expect(code).toBe(ExitCode.unavailable)
+  })
+)
+
+/** Until the Scope closes, `fetch` gives up after 1 ms of silence by default, instead of five minutes. */
+const shortenFetchTimeouts = Effect.gen(function* () {
+  // Node creates the default dispatcher when it loads `fetch`.
+  yield* Effect.promise(() => fetch("data:,"))
+  const key = Symbol.for("undici.globalDispatcher.2")
+  const original = Reflect.get(globalThis, key) as object
+  const Agent = original.constructor as new (options: object) => object
+  Reflect.set(globalThis, key, new Agent({ headersTimeout: 1, bodyTimeout: 1 }))
+  yield* Effect.addFinalizer(() => Effect.sync(() => Reflect.set(globalThis, key, original)))
+})
+
+Command.scenario("a request may take longer than fetch waits by default", () =>
+  Effect.gen(function* () {
+    yield* shortenFetchTimeouts
+    // `fetch` notices a timeout up to a second late.
+    const { url } = yield* startLeader(() => setTimeout(1_500, Response.json({ leader: "n1" })))
+    const { outputLines } = yield* InProcess.run(transferAt(url))
+    expect(outputLines).toEqual(["n1 is the leader"])
   })
 )
 

@@ -9,12 +9,12 @@ import { buffer } from "node:stream/consumers"
 export type Handler = (request: Request) => Response | Promise<Response>
 
 /** Returns the server's URL. The server runs until the Scope closes. */
-export const start = Effect.fnUntraced(function* (handler: Handler) {
+export const start = Effect.fnUntraced(function* (handler: Handler, port: number = 0) {
   const server = createServer((incoming, outgoing) => {
     answer(handler, incoming, outgoing).catch((error: Error) => outgoing.destroy(error))
   })
   yield* Effect.acquireRelease(
-    Effect.promise(() => once(server.listen(0, "127.0.0.1"), "listening")),
+    Effect.promise(() => once(server.listen(port, "127.0.0.1"), "listening")),
     () => Effect.sync(() => server.close().closeAllConnections())
   )
   return `http://127.0.0.1:${(server.address() as AddressInfo).port}`
