@@ -173,3 +173,13 @@ describe("the entries of an earlier release, which lack keepsLanes,", () => {
     expect(PauseState.toStatus(pauses.current)).toEqual(status)
   })
 })
+
+it("a listener is told only of the lanes whose own pause has begun or ended", () => {
+  const pauses = new Pauses()
+  pauses.replace({ ...PauseState.nothingPaused, lanes: [laneOf("kept"), laneOf("resumed")] })
+  const told: Array<ReadonlyArray<PauseState.PausedLane>> = []
+  pauses.onChange((changedLanes) => told.push(changedLanes))
+  pauses.replace({ ...PauseState.nothingPaused, lanes: [laneOf("kept"), laneOf("paused")] })
+  pauses.apply({ _tag: "SetPaused", isPaused: true, keepsLanes: true })
+  expect(told).toEqual([[laneOf("paused"), laneOf("resumed")], []])
+})

@@ -180,15 +180,13 @@ export class LaneSet {
     })
   }
 
-  /** Call this when the answers of `isPaused` have changed. */
-  onPausesChanged(): void {
-    for (const lane of this.lanes.values()) {
-      const isPaused = this.isPaused(lane.key)
-      if (isPaused === lane.isPaused) continue
-      this.update(lane, () => {
-        lane.isPaused = isPaused
-      })
-    }
+  /** Call this when the answer of `isPaused` for this lane has changed. */
+  onPauseChanged(key: string): void {
+    const lane = this.lanes.get(key)
+    if (lane === undefined) return
+    this.update(lane, () => {
+      lane.isPaused = this.isPaused(key)
+    })
   }
 
   // --- reports ----------------------------------------------------------------------------------------
