@@ -16,75 +16,62 @@
 import { isSettled, type Request } from "../machine/Message.ts"
 import type { Messages } from "../machine/Messages.ts"
 import { chooseFlag, describe, isActive, type Refusal } from "../workflows/Actions.ts"
-import { outcomeOf } from "../workflows/Outcome.ts"
 import { compensatingName, deferredKey } from "../workflows/Runs.ts"
+import * as Ancestors from "./Ancestors.ts"
 import { isAwaited } from "./AwaitedChildren.ts"
 import { hasStoredStarter } from "./Starters.ts"
 
 export const noteOf = (messages: Messages, run: Request): Request | undefined =>
   messages.withKey(deferredKey(run, compensatingName))
 
-export const checkNoOwnNote = (messages: Messages, run: Request): Refusal | undefined =>
-  noteOf(messages, run) === undefined
-    ? undefined
-    : `its compensations or finalizers have run, and may have undone completed steps. ${chooseFlag}`
+const hasNote = (messages: Messages, run: Request): boolean => noteOf(messages, run) !== undefined
 
-/** Refuses to run a child again if a failed workflow above it has a note. */
-export const checkNoAncestorCompensated = (messages: Messages, child: Request): Refusal | undefined => {
-  const ancestor = failedAncestorsOf(messages, child).find((run) => noteOf(messages, run) !== undefined)
+export const checkNoOwnNote = (messages: Messages, run: Request): Refusal | undefined =>
+  hasNote(messages, run)
+    ? `its compensations or finalizers have run, and may have undone completed steps. ${chooseFlag}`
+    : undefined
+
+/**
+ * Refuses to run a child again if a workflow above it has compensated, is doing so, or can no longer tell.
+ * Version 2 of `ClusterMachine` has only the first of these checks.
+ */
+export const checkAncestors = (messages: Messages, child: Request): Refusal | undefined =>
+  checkFailedAncestors(messages, child) ??
+  checkActiveAncestor(messages, child) ??
+  checkNoLostStarter(messages, child)
+
+/** Refuses if the child's failure has made a workflow above it compensate and fail. */
+export const checkFailedAncestors = (messages: Messages, child: Request): Refusal | undefined => {
+  const ancestor = Ancestors.trace(messages, child).failed.find((run) => hasNote(messages, run))
   if (ancestor === undefined) return undefined
   return `its parent ${describe(ancestor)}, and has run compensations or finalizers. Retry the parent instead, or force the retry (--force)`
 }
 
 /**
- * Refuses to run a child again if the workflow above its failed ancestors has a note, and is still running
- * its compensations. Suppose that Charge has failed, so Payment has failed, and Order is releasing the
- * goods.
+ * Refuses if the child's failure has spread to a workflow that is still compensating. For example, Charge has
+ * failed, so its parent Payment has failed, and Payment's parent Order is now releasing the goods.
  */
-export const checkNoAncestorCompensating = (messages: Messages, child: Request): Refusal | undefined => {
-  const topFailed = failedAncestorsOf(messages, child).at(-1)
-  // A failure that only waits for a retry has not reached Order. It may be that of a compensation's own
-  // child.
-  if (topFailed === undefined || !isSettled(topFailed)) return undefined
-  const ancestor = waitingParentOf(messages, topFailed)
-  if (ancestor === undefined || !isActive(ancestor) || noteOf(messages, ancestor) === undefined)
-    return undefined
-  return `its parent ${describe(ancestor)}, and has begun its compensations or finalizers. When it has ended, retry the parent instead, or force the retry (--force)`
+const checkActiveAncestor = (messages: Messages, child: Request): Refusal | undefined => {
+  const { above: order, failed } = Ancestors.trace(messages, child)
+  const payment = failed.at(-1)
+  // If Order is the child's own parent, `checkRetryable` in `workflows/Actions.ts` has already decided.
+  if (order === undefined || payment === undefined) return undefined
+  // Payment is also listed as failed while it is only suspended until a retry. Order then has no result from
+  // it.
+  const hasReachedOrder = isSettled(payment)
+  const isCompensating = isActive(order) && hasNote(messages, order)
+  if (!hasReachedOrder || !isCompensating) return undefined
+  return `its parent ${describe(order)}, and has begun its compensations or finalizers. When it has ended, retry the parent instead, or force the retry (--force)`
 }
 
 /**
- * Refuses to run a child again if it, or a failed workflow above it, has lost its starter. If that starter
- * had a note, the note is gone too.
+ * Refuses if the child, or a failed workflow above it, was awaited by a starter that has since been deleted
+ * or has expired. If that starter had a note, the note is gone too.
  */
-export const checkNoLostStarter = (messages: Messages, child: Request): Refusal | undefined => {
-  const runs = [child, ...failedAncestorsOf(messages, child)]
+const checkNoLostStarter = (messages: Messages, child: Request): Refusal | undefined => {
+  const runs = [child, ...Ancestors.trace(messages, child).failed]
   const hasLostStarter = (run: Request): boolean =>
     isAwaited(messages, run) && !hasStoredStarter(messages, run)
   if (!runs.some(hasLostStarter)) return undefined
   return "a parent that waited for it was deleted or has expired, so compensations may have undone that parent's steps. If it should still run, force the retry (--force)"
 }
-
-/**
- * Follows {@link waitingParentOf} upwards for as long as it finds failed workflows. If Order has awaited
- * Payment, Payment has awaited Charge, and all have failed, the list for Charge is Payment and then Order.
- */
-const failedAncestorsOf = (messages: Messages, child: Request): ReadonlyArray<Request> => {
-  const ancestors: Array<Request> = []
-  let ancestor = waitingParentOf(messages, child)
-  while (ancestor !== undefined && outcomeOf(ancestor).state === "failed") {
-    // Two workflows can name each other if one has expired, and the other has started it again.
-    const isCycle = ancestor === child || ancestors.includes(ancestor)
-    if (isCycle) break
-    ancestors.push(ancestor)
-    ancestor = waitingParentOf(messages, ancestor)
-  }
-  return ancestors
-}
-
-/**
- * What is stored under the key of an awaited child's starter. If that is no longer the starter, the checks
- * read the wrong workflow's note, but {@link checkNoLostStarter} then refuses the retry anyway. Version 2 of
- * `ClusterMachine` lacks that check, and its logs replay through this function, so it must not change.
- */
-const waitingParentOf = (messages: Messages, child: Request): Request | undefined =>
-  isAwaited(messages, child) ? messages.withKey(child.parent) : undefined

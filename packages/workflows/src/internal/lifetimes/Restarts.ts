@@ -156,9 +156,7 @@ const checkRisks = (
   return (
     checkEach(members, (member) => checkNotLapsed(messages, member)) ??
     checkEach(members, (member) => checkNoChildTaken(messages, member)) ??
-    CompensationNotes.checkNoAncestorCompensated(messages, root) ??
-    CompensationNotes.checkNoAncestorCompensating(messages, root) ??
-    CompensationNotes.checkNoLostStarter(messages, root) ??
+    CompensationNotes.checkAncestors(messages, root) ??
     checkNoBlockedParent(messages, root)
   )
 }

@@ -1,10 +1,10 @@
 /**
- * Decides whether a failed workflow may be retried at its failed step, from version 2 of `ClusterMachine` on.
- * `workflows/Actions.ts` has the retry itself, which deletes the failed steps and replays the workflow. A run
- * is the stored request that executes a workflow (see `Lifetimes.ts`).
+ * Retries a failed workflow at its failed step, from version 2 of `ClusterMachine` on. A run is the stored
+ * request that executes a workflow (see `Lifetimes.ts`).
  *
- * A retry is refused if it is _impossible_, or if it is _risky_: it might repeat a child, or skip a step that
- * a compensation has undone. The operator can accept the risks with `force`.
+ * `RetryChecks.ts` decides whether the retry is allowed. `workflows/Actions.ts` then deletes the failed steps
+ * and wakes the workflow, as in earlier versions. This file connects the two, and afterwards clears the
+ * records that made the operator use `force`, so that the next failure is judged on its own.
  */
 import type { ApplyMeta } from "@effect-raft/core/StateMachine"
 import type { ClusterState } from "../machine/ClusterState.ts"
@@ -12,16 +12,9 @@ import type { Request } from "../machine/Message.ts"
 import type { Messages } from "../machine/Messages.ts"
 import * as Actions from "../workflows/Actions.ts"
 import { isBlocked, outcomeOf } from "../workflows/Outcome.ts"
-import * as CompensationNotes from "./CompensationNotes.ts"
-import { checkNotLapsed } from "./Lapses.ts"
+import { noteOf } from "./CompensationNotes.ts"
 import * as Marks from "./Marks.ts"
-import * as Restarts from "./Restarts.ts"
-
-interface Choices {
-  readonly force: boolean
-  /** The version of `ClusterMachine` whose rules apply. */
-  readonly machineVersion: number
-}
+import * as RetryChecks from "./RetryChecks.ts"
 
 /** Retries one failed workflow, or changes nothing and returns why not. */
 export const retry = (
@@ -31,81 +24,53 @@ export const retry = (
   meta: ApplyMeta
 ): Actions.Refusal | undefined => {
   const { messages } = state
-  const options = makeOptions(messages, { force, machineVersion: meta.machineVersion })
-  const keepsNote = onlyContinues(run, meta.machineVersion)
-  const refusal = Actions.retry(state, run, meta, options)
+  const { machineVersion } = meta
+  const wasBlocked = isBlocked(outcomeOf(run))
+  const refusal = Actions.retry(state, run, meta, makeOptions(messages, { force, machineVersion }))
   if (refusal !== undefined) return refusal
 
-  // The operator has accepted these two risks. If the workflow fails again, only new ones need `force`.
-  const note = CompensationNotes.noteOf(messages, run)
-  if (note !== undefined && !keepsNote) {
-    if (meta.machineVersion >= 3) deleteCompensations(messages, run, note)
-    messages.remove(note)
-  }
+  // A workflow that a runner had blocked (`workflows/Blocking.ts`) only continues where it was. If it was
+  // compensating, it still is.
+  if (machineVersion < 3) deleteNote(messages, run)
+  else if (!wasBlocked) deleteNoteAndCompensations(messages, run)
+  // This mark says that the workflow's children may have expired (see `Lapses.ts`).
   Marks.remove(messages, run, "lapsed")
   return undefined
-}
-
-/**
- * Deletes the activities that began after the compensation note, so that the compensations can run again.
- * Suppose that a charge was declined, and its undo had nothing to refund. If the retried charge succeeds and
- * a later step fails, that undo must not just return its saved result.
- *
- * Deferreds stay, because a signal or the result of an earlier job may also arrive after the note.
- */
-const deleteCompensations = (messages: Messages, run: Request, note: Request): void => {
-  for (const request of messages.ofEntity(run.entityType, run.entityId))
-    if (request.tag === "activity" && request.arrival > note.arrival) messages.remove(request)
 }
 
 /** The failed descendants to retry before this run, or why that run or one of them would be refused. */
 export const childrenToRetry = (
   state: ClusterState,
   run: Request,
-  choices: Choices,
+  choices: RetryChecks.Choices,
   nowMillis: number
 ): ReadonlyArray<string> | Actions.Refusal =>
   Actions.childrenToRetry(state, run, nowMillis, makeOptions(state.messages, choices))
 
-/**
- * Whether the retry merely continues a blocked run. If a release could not decode its payload halfway through
- * its compensations, the replay meets the same failure, and finishes them. So its note is no risk.
- */
-const onlyContinues = (run: Request, machineVersion: number): boolean =>
-  machineVersion >= 3 && isBlocked(outcomeOf(run))
-
-const makeOptions = (messages: Messages, choices: Choices): Actions.RetryOptions => ({
+const makeOptions = (messages: Messages, choices: RetryChecks.Choices): Actions.RetryOptions => ({
   force: choices.force,
-  // If a runner has blocked the workflow, for example because a release can't decode it, no step's error has
-  // stopped it. So its retry must not repeat a step that has returned an error, such as a declined charge.
+  // No step's error has stopped a blocked workflow, so its retry must not repeat, say, a declined charge.
   keepsErrors: choices.machineVersion >= 3,
-  checkFirst: (run) => check(messages, run, choices)
+  checkFirst: (run) => RetryChecks.check(messages, run, choices)
 })
 
-/** Returns why the retry of this run is impossible or risky, or `undefined` if it is neither. */
-const check = (
-  messages: Messages,
-  run: Request,
-  { force, machineVersion }: Choices
-): Actions.Refusal | undefined => {
-  const impossible =
-    Actions.checkRetryable(messages, run) ??
-    Restarts.checkNoRestartMark(messages, run) ??
-    Restarts.checkNoDeletedChild(messages, run)
-  if (impossible !== undefined) return impossible
-  if (force) return undefined
+/** Deletes the note that a workflow saves before its first compensation (see `CompensationNotes.ts`). */
+const deleteNote = (messages: Messages, run: Request): void => {
+  const note = noteOf(messages, run)
+  if (note !== undefined) messages.remove(note)
+}
 
-  // The operator sees only the first risk, and `force` then accepts them all. The lapse comes first, because
-  // its text also warns of compensations, while the other texts don't mention a lapse.
-  const risk =
-    checkNotLapsed(messages, run) ??
-    Actions.checkNoCompensatingStep(messages, run) ??
-    (onlyContinues(run, machineVersion) ? undefined : CompensationNotes.checkNoOwnNote(messages, run)) ??
-    CompensationNotes.checkNoAncestorCompensated(messages, run)
-  if (risk !== undefined || machineVersion < 3) return risk
-  return (
-    CompensationNotes.checkNoAncestorCompensating(messages, run) ??
-    CompensationNotes.checkNoLostStarter(messages, run) ??
-    Actions.checkNoBlockedParent(messages, run)
-  )
+/**
+ * Also deletes the activities that began after the note, so that the compensations can run again. Suppose
+ * that a charge was declined, and its undo had nothing to refund. If the retried charge succeeds and a later
+ * step fails, that undo must not just return its saved result.
+ *
+ * Deferreds stay, because a signal or the result of an earlier job may also arrive after the note.
+ */
+const deleteNoteAndCompensations = (messages: Messages, run: Request): void => {
+  const note = noteOf(messages, run)
+  if (note === undefined) return
+  for (const request of messages.ofEntity(run.entityType, run.entityId))
+    if (request.tag === "activity" && request.arrival > note.arrival) messages.remove(request)
+  messages.remove(note)
 }
