@@ -70,7 +70,7 @@ const startWithHeldWakeUp = Effect.tap(startFamily, ({ reactions, settle }) =>
   })
 )
 
-it.effect("children that end within seconds share replays, and the last one ends the parent at once", () =>
+it.effect("children that end within seconds share replays", () =>
   Effect.gen(function* () {
     const { counts, reactions, settle } = yield* startFamily
     for (let n = 0; n < childCount; n++) yield* settle(endChild(n))
@@ -90,6 +90,15 @@ it.effect("a held wake-up passes after the pause, and a lone one after that pass
     yield* cluster.advance("2 seconds")
     yield* settle(endChild(2))
     assert.deepEqual(reactions, [0, 1, 2])
+  })
+)
+
+it.effect("the end of the last child ends a pause", () =>
+  Effect.gen(function* () {
+    const { reactions, settle } = yield* startWithHeldWakeUp
+    const otherChildren = Array(childCount).keys().drop(2)
+    yield* settle(Effect.forEach(otherChildren, endChild))
+    assert.lengthOf(reactions, childCount)
   })
 )
 
