@@ -6,8 +6,8 @@
  * Suppose that Order awaits Payment, and Payment awaits Charge. Charge has failed, and so has Payment, while
  * Order is still running. For Charge, `failed` is then only Payment, and `above` is Order.
  *
- * The trace follows each starter's key, without checking what is stored under it now (see `Starters.ts`).
- * Version 2 of `ClusterMachine` did so, and its logs must replay to the same state.
+ * The trace follows each starter's key, without checking that it still leads to the same workflow (see
+ * `Starters.ts`). Version 2 of `ClusterMachine` did so, and its logs must replay to the same state.
  */
 import type { Request } from "../machine/Message.ts"
 import type { Messages } from "../machine/Messages.ts"

@@ -32,36 +32,40 @@ export const checkNoOwnNote = (messages: Messages, run: Request): Refusal | unde
     : undefined
 
 /**
- * Refuses to run a child again if a workflow above it has compensated, is doing so, or can no longer tell.
+ * Refuses to run a child again if a workflow above it has a note, or has vanished together with any note.
  * Version 2 of `ClusterMachine` has only the first of these checks.
  */
 export const checkAncestors = (messages: Messages, child: Request): Refusal | undefined =>
-  checkFailedAncestors(messages, child) ??
-  checkActiveAncestor(messages, child) ??
+  checkNoNoteOfFailedAncestor(messages, child) ??
+  checkNoNoteOfRunningAncestor(messages, child) ??
   checkNoLostStarter(messages, child)
 
 /** Refuses if the child's failure has made a workflow above it compensate and fail. */
-export const checkFailedAncestors = (messages: Messages, child: Request): Refusal | undefined => {
+export const checkNoNoteOfFailedAncestor = (messages: Messages, child: Request): Refusal | undefined => {
   const ancestor = Ancestors.trace(messages, child).failed.find((run) => hasNote(messages, run))
   if (ancestor === undefined) return undefined
-  return `its parent ${describe(ancestor)}, and has run compensations or finalizers. Retry the parent instead, or force the retry (--force)`
+  const nameAndState = describe(ancestor)
+  return `its parent ${nameAndState}, and has run compensations or finalizers. Retry the parent instead, or force the retry (--force)`
 }
 
 /**
  * Refuses if the child's failure has spread to a workflow that is still compensating. For example, Charge has
  * failed, so its parent Payment has failed, and Payment's parent Order is now releasing the goods.
  */
-const checkActiveAncestor = (messages: Messages, child: Request): Refusal | undefined => {
-  const { above: order, failed } = Ancestors.trace(messages, child)
-  const payment = failed.at(-1)
-  // If Order is the child's own parent, `checkRetryable` in `workflows/Actions.ts` has already decided.
-  if (order === undefined || payment === undefined) return undefined
-  // Payment is also listed as failed while it is only suspended until a retry. Order then has no result from
-  // it.
-  const hasReachedOrder = isSettled(payment)
-  const isCompensating = isActive(order) && hasNote(messages, order)
-  if (!hasReachedOrder || !isCompensating) return undefined
-  return `its parent ${describe(order)}, and has begun its compensations or finalizers. When it has ended, retry the parent instead, or force the retry (--force)`
+const checkNoNoteOfRunningAncestor = (messages: Messages, child: Request): Refusal | undefined => {
+  const { above: ancestor, failed } = Ancestors.trace(messages, child)
+  if (ancestor === undefined || !isActive(ancestor) || !hasNote(messages, ancestor)) return undefined
+
+  // A running direct parent needs no check here. An earlier check refuses it, even with `force`, once the
+  // child has returned its failure (`checkRetryable` in `workflows/Actions.ts`).
+  const topFailed = failed.at(-1)
+  if (topFailed === undefined) return undefined
+  // With `Workflow.SuspendOnFailure`, a workflow fails without returning anything to its parent.
+  const hasReturnedFailure = isSettled(topFailed)
+  if (!hasReturnedFailure) return undefined
+
+  const nameAndState = describe(ancestor)
+  return `its parent ${nameAndState}, and has begun its compensations or finalizers. When it has ended, retry the parent instead, or force the retry (--force)`
 }
 
 /**

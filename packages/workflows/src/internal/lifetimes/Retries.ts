@@ -2,9 +2,14 @@
  * Retries a failed workflow at its failed step, from version 2 of `ClusterMachine` on. A run is the stored
  * request that executes a workflow (see `Lifetimes.ts`).
  *
- * `RetryChecks.ts` decides whether the retry is allowed. `workflows/Actions.ts` then deletes the failed steps
- * and wakes the workflow, as in earlier versions. This file connects the two, and afterwards clears the
- * records that made the operator use `force`, so that the next failure is judged on its own.
+ * `RetryChecks.ts` decides whether the retry is allowed, and `workflows/Actions.ts` deletes the failed steps
+ * and wakes the workflow. This file connects the two. It also deletes the traces of the compensations that
+ * followed the failure, so that the workflow can compensate again if it fails again.
+ *
+ * From version 3 on, the retry of a blocked workflow is different. No step has failed there: a runner has
+ * stopped the workflow, for example because new code can't decode it (see `workflows/Blocking.ts`). So it
+ * _continues_ where it was, with the errors that its steps have returned and any compensations that it has
+ * begun.
  */
 import type { ApplyMeta } from "@effect-raft/core/StateMachine"
 import type { ClusterState } from "../machine/ClusterState.ts"
@@ -25,14 +30,12 @@ export const retry = (
 ): Actions.Refusal | undefined => {
   const { messages } = state
   const { machineVersion } = meta
-  const wasBlocked = isBlocked(outcomeOf(run))
+  // This comes first, because the retry clears the run's outcome.
+  const continues = machineVersion >= 3 && isBlocked(outcomeOf(run))
   const refusal = Actions.retry(state, run, meta, makeOptions(messages, { force, machineVersion }))
   if (refusal !== undefined) return refusal
 
-  // A workflow that a runner had blocked (`workflows/Blocking.ts`) only continues where it was. If it was
-  // compensating, it still is.
-  if (machineVersion < 3) deleteNote(messages, run)
-  else if (!wasBlocked) deleteNoteAndCompensations(messages, run)
+  if (!continues) forgetCompensations(messages, run, machineVersion)
   // This mark says that the workflow's children may have expired (see `Lapses.ts`).
   Marks.remove(messages, run, "lapsed")
   return undefined
@@ -49,28 +52,25 @@ export const childrenToRetry = (
 
 const makeOptions = (messages: Messages, choices: RetryChecks.Choices): Actions.RetryOptions => ({
   force: choices.force,
-  // No step's error has stopped a blocked workflow, so its retry must not repeat, say, a declined charge.
-  keepsErrors: choices.machineVersion >= 3,
+  continuesIfBlocked: choices.machineVersion >= 3,
   checkFirst: (run) => RetryChecks.check(messages, run, choices)
 })
 
-/** Deletes the note that a workflow saves before its first compensation (see `CompensationNotes.ts`). */
-const deleteNote = (messages: Messages, run: Request): void => {
-  const note = noteOf(messages, run)
-  if (note !== undefined) messages.remove(note)
-}
-
 /**
- * Also deletes the activities that began after the note, so that the compensations can run again. Suppose
- * that a charge was declined, and its undo had nothing to refund. If the retried charge succeeds and a later
- * step fails, that undo must not just return its saved result.
+ * Deletes the note that a workflow saves before its first compensation (see `CompensationNotes.ts`). From
+ * version 3 on, it also deletes the activities that began after that note. Suppose that a charge was
+ * declined, and its undo had nothing to refund. If the retried charge succeeds and a later step fails, that
+ * undo must run again, and not just return its saved result.
  *
  * Deferreds stay, because a signal or the result of an earlier job may also arrive after the note.
  */
-const deleteNoteAndCompensations = (messages: Messages, run: Request): void => {
+const forgetCompensations = (messages: Messages, run: Request, machineVersion: number): void => {
   const note = noteOf(messages, run)
   if (note === undefined) return
-  for (const request of messages.ofEntity(run.entityType, run.entityId))
-    if (request.tag === "activity" && request.arrival > note.arrival) messages.remove(request)
+  if (machineVersion >= 3) {
+    const requests = messages.ofEntity(run.entityType, run.entityId)
+    const compensations = requests.filter(({ arrival, tag }) => tag === "activity" && arrival > note.arrival)
+    for (const compensation of compensations) messages.remove(compensation)
+  }
   messages.remove(note)
 }

@@ -30,7 +30,8 @@ export const check = (
   { force, machineVersion }: Choices
 ): Actions.Refusal | undefined => {
   const impossible = checkPossible(messages, run)
-  if (impossible !== undefined || force) return impossible
+  if (impossible !== undefined) return impossible
+  if (force) return undefined
   return machineVersion < 3 ? checkRisksOfVersion2(messages, run) : checkRisks(messages, run)
 }
 
@@ -40,8 +41,8 @@ const checkPossible: Check = (messages, run) =>
   Restarts.checkNoDeletedChild(messages, run)
 
 const checkRisks: Check = (messages, run) =>
-  // This says that the workflow's children may have expired. It comes first, because its text also warns of
-  // compensations, and `force` will accept the later risks unseen.
+  // An operator who then uses `force` never sees the later risks. So the warning about expired children comes
+  // first, because its text mentions compensations too.
   checkNotLapsed(messages, run) ??
   Actions.checkNoCompensatingStep(messages, run) ??
   checkNoOwnNoteUnlessBlocked(messages, run) ??
@@ -51,7 +52,7 @@ const checkRisks: Check = (messages, run) =>
 const checkRisksOfVersion2: Check = (messages, run) =>
   Actions.checkNoCompensatingStep(messages, run) ??
   CompensationNotes.checkNoOwnNote(messages, run) ??
-  CompensationNotes.checkFailedAncestors(messages, run)
+  CompensationNotes.checkNoNoteOfFailedAncestor(messages, run)
 
 /**
  * A workflow saves a note before it compensates. That is no risk if a runner has blocked the workflow, for

@@ -5,16 +5,14 @@
  * it ended the workflow, that refund would be lost.
  *
  * So when the function of a blocked execution exits, we drop its result and suspend it, and it waits for an
- * operator's retry. In two cases it must not suspend. A _guard_ then abandons the execution instead: nothing
- * is saved, no compensation runs, and the workflow is replayed (see `Halting.ts`).
+ * operator's retry. In two cases, that suspension must not take effect:
  *
- * ```text
- * case                             guard                  runs when Effect closes  the replay comes
- * compensations have begun before  abandonIfCompensating  the function's Scope     on the next runner
- * the workflow has an interrupt    abandonIfInterrupted   instance.scope           after a minute
- * ```
+ * - Someone has interrupted the workflow. Effect would turn the suspension into the workflow's end.
+ * - The workflow had already begun its compensations when this replay was blocked.
  *
- * `Execution.ts` lists when Effect closes these scopes. Both come before it saves anything.
+ * For each case, we register a finalizer, its _guard_. Effect runs the guards after the function has
+ * suspended, and before it saves anything (see `Execution.ts`). If its case applies, a guard abandons the
+ * execution: nothing is saved, no compensation runs, and the workflow is replayed later (see `Halting.ts`).
  */
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -57,8 +55,8 @@ const suspendIfBlocked = <A, E, R>(
   )
 
 /**
- * The guards are finalizers, and can't simply run now. The function's fiber is usually already interrupted,
- * which would cut their waits short, and Effect has not yet looked for an interrupt of the workflow.
+ * The guards are finalizers, and can't simply run now. They wait, which the function's fiber no longer can
+ * once it has suspended. And Effect finds out only later whether someone has called `Workflow.interrupt`.
  */
 const registerGuardsForLater = Effect.fnUntraced(function* (execution: Execution, engine: Engine) {
   // This adds to the function's `Scope`.
@@ -68,9 +66,9 @@ const registerGuardsForLater = Effect.fnUntraced(function* (execution: Execution
 })
 
 /**
- * A workflow that was halfway through its compensations has already failed, and only has to finish them. The
- * next release does that by itself, so this spares the operator a retry. That matters most during a rolling
- * upgrade: version 2 of `ClusterMachine` retries such a workflow by running its failed step again.
+ * A workflow that was halfway through its compensations has already failed, and only has to finish them. If
+ * it suspended, it would need an operator's retry. Instead it waits until this runner stops, as it does when
+ * the corrected release is deployed. The next runner then replays it, and finishes the compensations.
  *
  * A workflow saves the deferred `CompensationNote` before its first compensation.
  */
@@ -83,7 +81,8 @@ const abandonIfCompensating = Effect.fnUntraced(function* (execution: Execution,
 
 /**
  * How long a blocked execution with an interrupt waits for its replay. The replay may get further even under
- * this release: a step that has used up its attempts gets more of them once there is an interrupt.
+ * this release: a step that has used up its attempts keeps trying if its workflow has an interrupt (see
+ * `steps/AttemptLoop.ts`).
  */
 const replayDelay = "1 minute"
 
