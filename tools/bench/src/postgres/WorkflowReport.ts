@@ -1,8 +1,12 @@
 /**
  * Formats the comparison with DBOS (`Workflows.ts`) as three Markdown tables, for `Report.ts`.
  *
- * These cases warm up for so long that we publish a single run. So unlike in the other tables, a ratio is
- * computed for each round, and its range and the result are those of the rounds.
+ * These cases warm up for so long that we publish a single run. So the two tables that compare both sides
+ * compute a ratio for each round, where other tables do so for each run. Rounds vary less than runs, so a
+ * narrow win or loss says little here.
+ *
+ * The budgets are the ratios that we accept for now, and not a claim to be as fast as DBOS. The aims are
+ * where we want to be.
  */
 import { type Case, describe, type Measurement, select } from "../Measurement.ts"
 import * as Runs from "../Runs.ts"
@@ -54,8 +58,8 @@ const costRows: ReadonlyArray<Row> = [
 ]
 
 /**
- * The budget for a workflow's CPU time beside many sleepers, divided by that beside few. Ten times the
- * workflows may cost 15 times as much in total, which is 1.5 times as much for each.
+ * The budget for a workflow's CPU time beside many sleepers, divided by that beside few. Sleeping workflows
+ * should not make others dearer, so the aim is 1, and the budget leaves room for noise.
  */
 const growthLimit = { atMost: 1.5, aim: 1 }
 
@@ -87,7 +91,10 @@ const makeComparison = (name: string, better: "higher" | "lower", rows: Readonly
   return { name, includes: (round: Measurement) => rows.some((row) => belongsTo(row, round)), format }
 }
 
-/** A row for each side, with the CPU time of a workflow beside few sleepers, and beside many. */
+/**
+ * A row for each side, with the CPU time of a workflow beside few sleepers, and beside many. The two sizes
+ * are measured one after the other, so the growth divides the medians of a run, and not single rounds.
+ */
 const formatGrowth = (all: Rounds) => {
   const figure = "cpuMillisPerWorkflow"
   const { few, many } = Workflows.sleeperCounts
@@ -113,8 +120,8 @@ const formatGrowth = (all: Rounds) => {
 /** Returns our figure divided by theirs, for each round that has measured both. */
 const divideByRound = (ours: Rounds, theirs: Rounds, figure: string): ReadonlyArray<number> =>
   ours.flatMap((our) => {
-    const sameRound = theirs.filter((their) => their.run === our.run && their.round === our.round)
-    return Runs.ratiosOf([our], sameRound, figure)
+    const their = theirs.find(({ round, run }) => run === our.run && round === our.round)
+    return their === undefined ? [] : [our.figures[figure]! / their.figures[figure]!]
   })
 
 /** Each entry is a `Table` of `Report.ts`. */
