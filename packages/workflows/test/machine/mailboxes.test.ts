@@ -46,5 +46,5 @@ it("removing an open timer reads only a few of those that are due at other times
   messages.remove(removed)
   assert.isBelow(counter.reads, 2 * Math.log2(timerCount))
   assert.lengthOf(delayed, timerCount - 1)
-  assert.isFalse(delayed.some(({ id }) => id === removed.id))
+  assert.isFalse(delayed.some(({ id }: { readonly id: string }) => id === removed.id))
 })

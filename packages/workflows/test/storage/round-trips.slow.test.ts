@@ -5,6 +5,7 @@
  */
 import type { QueryOptions } from "@effect-raft/core/StateMachine"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
+import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
 import { assert, describe, it } from "@effect/vitest"
 import * as Array from "effect/Array"
 import * as Clock from "effect/Clock"
@@ -71,7 +72,12 @@ const makeWorld = Effect.fnUntraced(function* (
   childCode: Code = Effect.void
 ) {
   const delay = [roundTripMillis / 2, roundTripMillis / 2] as const
-  const network = { requestDelayMillis: delay, replyDelayMillis: delay, inOrder: true }
+  const network = {
+    ...LinkFaults.reliable,
+    requestDelayMillis: delay,
+    replyDelayMillis: delay,
+    inOrder: true
+  }
   const cluster = yield* TestCluster.make(ClusterMachine, { size: 3, seed: "round trips", network })
   const leader = yield* cluster.awaitLeader()
   const follower = cluster.nodeIds.find((nodeId) => nodeId !== leader)!

@@ -134,7 +134,7 @@ const runAndCheckSum = Effect.fnUntraced(function* (
 ) {
   const result = yield* call(side, turn, operation, payload)
   const sum = (payload.count * (payload.count + 1)) / 2
-  if (result !== sum) yield* toWrongResult(side, operation, result, `${sum}`)
+  if (result !== sum) return yield* toWrongResult(side, operation, result, `${sum}`)
 })
 
 const toWrongResult = (side: Side, operation: OperationName, result: unknown, expected: string) =>
