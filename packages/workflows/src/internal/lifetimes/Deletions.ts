@@ -7,8 +7,8 @@
  * its way to the old workflow, and a new workflow with that key would take it for its own. So the run is
  * replaced with a tombstone (see `Tombstones.ts`), which expires like a workflow.
  *
- * Until then, such requests are not stored, and get the tombstone's reply. `storage/Saving.ts` acts on that
- * reply in the process that has sent the request:
+ * Until then, such requests are not stored, and get the tombstone's reply. `storage/SavingRequests.ts` acts
+ * on that reply in the process that has sent the request:
  *
  * - If the deleted workflow itself is still being executed and has sent the request, it stops.
  * - If someone tries to start the deleted workflow, that call dies with `WorkflowDeleted`.

@@ -3,13 +3,15 @@
  * function) reads all saved steps with one query, and the storage answers its lookups from that _step cache_.
  * `layer` gives each execution its own, and drops it when the function exits.
  *
- * The cache can neither skip a step nor repeat one, however far a node lags:
+ * The cache makes a workflow neither skip a step nor repeat one, even if the node that answers lags:
  *
  * - It has no result that a retry or a restart has deleted. Those delete results only while the workflow is
  *   not running, and the query is linearizable and comes after the execution has begun.
  * - It never decides that a step must run. If it has no result, the state machine is asked.
  *
- * A workflow that is deleted by force keeps its cache, and stops at its first step without a result.
+ * The first point does not cover an execution that the state machine no longer counts as running. It keeps
+ * its cache, even if its results are deleted meanwhile. That happens to a workflow that is deleted by force,
+ * which stops at its first step without a result, and on a frozen runner that has lost its shard's lock.
  *
  * The first lookup makes the query. If that fails, so does the lookup, and Effect retries it. Until the
  * cluster runs version 3 of `ClusterMachine`, which adds the query, each cache stays empty.
@@ -33,6 +35,7 @@ export type Finding =
   | { readonly _tag: "HasResult"; readonly result: NewReply }
   /** It was not among the workflow's steps when the cache was read. It may have been saved since. */
   | { readonly _tag: "NotListed" }
+  /** The step had no result yet, or the cache is incomplete, or there is no cache. */
   | { readonly _tag: "Unknown" }
 
 const notListed: Finding = { _tag: "NotListed" }

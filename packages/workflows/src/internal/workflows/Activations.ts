@@ -8,6 +8,7 @@
  * For a workflow, that build reads the storage, which takes round trips to a quorum. So this file gives
  * Effect handlers at once, and builds the real ones in the background (see `HandlerBuilds.ts`).
  */
+import type { CurrentAddress } from "effect/cluster/Entity"
 import { Sharding } from "effect/cluster/Sharding"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
@@ -47,19 +48,28 @@ const make = Effect.gen(function* () {
     // during the stop would have lost its compensations. The real handlers therefore get this older scope.
     const lastingScope = lastingScopes.getOrInsertComputed(yield* ActivationScope, Scope.forkUnsafe)
     const context = Context.add(yield* Effect.context(), ActivationScope, lastingScope)
-    const { handle } = HandlerBuilds.startUnsafe(buildPermits.withPermit(build), context, yield* Effect.scope)
+    const { handle } = HandlerBuilds.forkUnsafe(buildPermits.withPermit(build), context, yield* Effect.scope)
     return HandlerBuilds.toHandlers(tags, handle)
   })
 
-  return Sharding.of({
-    ...sharding,
-    registerEntity: (entity, build, options) => {
-      if (!isWorkflowEntity(entity.type)) return sharding.registerEntity(entity, build, options)
-      const tags = Array.from(entity.protocol.requests.keys())
-      // The engine does not export the types of its handlers.
-      return sharding.registerEntity(entity, buildInBackground(build as never, tags) as never, options)
-    }
-  })
+  return Sharding.of({ ...sharding, registerEntity: aroundBuilds(sharding, buildInBackground) })
 })
 
 export const layer: Layer.Layer<Sharding, never, Sharding> = Layer.effect(Sharding, make)
+
+/** Returns a build of a workflow's handlers that replaces the engine's. `tags` are those of its requests. */
+type WrapBuild = (
+  build: Effect.Effect<HandlerBuilds.Handlers>,
+  tags: ReadonlyArray<string>
+) => Effect.Effect<HandlerBuilds.Handlers, never, CurrentAddress | ActivationScope | Scope.Scope>
+
+/** Returns a `registerEntity` that wraps the builds of workflows, and leaves other entities alone. */
+export const aroundBuilds =
+  (sharding: Sharding["Service"], wrap: WrapBuild): Sharding["Service"]["registerEntity"] =>
+  (entity, build, options) => {
+    if (!isWorkflowEntity(entity.type)) return sharding.registerEntity(entity, build, options)
+    // `registerEntity` is generic in the handlers, and the engine does not export the type of its own.
+    const engineBuild = build as unknown as Effect.Effect<HandlerBuilds.Handlers>
+    const wrappedBuild = wrap(engineBuild, Array.from(entity.protocol.requests.keys()))
+    return sharding.registerEntity(entity, wrappedBuild as unknown as typeof build, options)
+  }

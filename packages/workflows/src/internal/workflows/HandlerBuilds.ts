@@ -1,10 +1,10 @@
 /**
  * Builds the handlers of a workflow's entity in a fiber of their own, and holds the entity's requests back
- * until that _build_ has ended. `Activations.ts` does so for a new entity, and `DeletedRuns.ts` for a new
+ * until that _build_ has ended. `Activations.ts` does so for a new entity, and `Generations.ts` for a new
  * run.
  *
  * If a build dies, so do the requests. Effect then logs the defect, builds the handlers again after a
- * backoff, and delivers those requests again. It also does the latter if the build is interrupted.
+ * backoff, and delivers those requests again. It also delivers them again if the build is interrupted.
  */
 import type * as Context from "effect/Context"
 import * as Deferred from "effect/Deferred"
@@ -18,8 +18,8 @@ export interface Request {
   readonly requestId: bigint
   readonly payload: { readonly name?: unknown; readonly exit?: unknown }
 }
-type Response = Rpc.WrapperOr<Effect.Effect<unknown, unknown>>
-export type Handler = (request: Request) => Response
+export type Response = Rpc.WrapperOr<Effect.Effect<unknown, unknown>>
+type Handler = (request: Request) => Response
 
 /** By the tag of their requests, such as "run" (see `Runs.ts`). */
 export type Handlers = Readonly<Record<string, Handler>>
@@ -31,10 +31,11 @@ export interface Build {
   readonly awaitEnd: Effect.Effect<void>
 }
 
+/** The reply of a run or an activity that has no result yet. */
 export const suspended: Effect.Effect<Suspended> = Effect.sync(() => new Suspended({}))
 
-/** Starts a build, which is interrupted when `scope` closes. */
-export const startUnsafe = (
+/** Starts a build in a new fiber, which is interrupted when `scope` closes. */
+export const forkUnsafe = (
   build: Effect.Effect<Handlers>,
   context: Context.Context<never>,
   scope: Scope.Scope

@@ -3,8 +3,8 @@
  * workflow will ask for. `storage/StepCache.ts` keeps the answer, and explains why that is safe.
  *
  * It lists the workflow's activities, deferreds and timers (see `Runs.ts`), and the children that it has
- * started and waits for. Other children are left out, because only `SaveRequest` can decide about them: they
- * may need a hold, or have to run again (see `lifetimes/Lifetimes.ts`).
+ * started and waits for. Other children are left out, because only `SaveRequest` can decide about them: it
+ * may have to keep them from expiring (see `lifetimes/Holds.ts`), or to run them again.
  */
 import * as Schema from "effect/Schema"
 import * as Marks from "../lifetimes/Marks.ts"
@@ -56,6 +56,8 @@ function* requestsOfSteps(messages: Messages, { entityId, entityType }: Entity):
 
   yield* messages.eachOfEntity(clockType, entityId)
 
+  // A link is a request to a child that names this workflow as its parent. A child with a restart mark must
+  // run again, so its old result is left out (see `lifetimes/Restarts.ts`).
   const linkIds = Array.from(messages.workflows.byParent.get(runKey(entityType, entityId)))
   for (const link of messages.withIds(linkIds)) {
     const isAwaitedChild = isWorkflowRun(link) && !isDetached(link)
