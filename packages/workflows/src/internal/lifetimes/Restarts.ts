@@ -173,7 +173,7 @@ const checkIdle = (state: ClusterState, family: Family, nowMillis: number): Refu
   )
 }
 
-/** All requests to a workflow, except for its compensation note, which no replay reads. */
+/** All requests to a workflow, except for its compensation note, which is never read from a cache. */
 const cacheableRequestsOf = (messages: Messages, run: Request): ReadonlyArray<Request> => {
   const note = CompensationNotes.noteOf(messages, run)
   return messages.ofEntity(run.entityType, run.entityId).filter((request) => request !== note)

@@ -14,11 +14,13 @@
  * suspended, and before it saves anything (see `Execution.ts`). If its case applies, a guard abandons the
  * execution: nothing is saved, no compensation runs, and the workflow is replayed later (see `Halting.ts`).
  */
+import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import * as Scope from "effect/Scope"
 import { WorkflowEngine, type WorkflowInstance } from "effect/workflow/WorkflowEngine"
+import { ActivationScope } from "./Activations.ts"
 import { isBlocked, reportCannotEnd } from "./Blocking.ts"
 import { CompensationNote } from "./Compensations.ts"
 import { aroundWorkflows } from "./EngineWrappers.ts"
@@ -73,11 +75,21 @@ const registerGuardsForLater = Effect.fnUntraced(function* (execution: Execution
  * A workflow saves the deferred `CompensationNote` before its first compensation.
  */
 const abandonIfCompensating = Effect.fnUntraced(function* (execution: Execution, engine: Engine) {
-  const hasBegunCompensations = Option.isSome(yield* engine.deferredResult(CompensationNote))
+  const hasBegunCompensations = Option.isSome(yield* readStoredNote(engine))
   if (!hasBegunCompensations) return
   yield* reportCannotEnd(execution)
   return yield* Halting.abandonWhenRunnerStops(execution)
 })
+
+/**
+ * Reads the note from the storage. Without an `ActivationScope`, the engine skips its cache of deferreds,
+ * which may still have a note that an operator's retry has deleted.
+ */
+const readStoredNote = (engine: Engine) =>
+  Effect.updateContext(
+    engine.deferredResult(CompensationNote),
+    (context: Context.Context<WorkflowInstance>) => Context.omit(ActivationScope)(context)
+  )
 
 /**
  * How long a blocked execution with an interrupt waits for its replay. The replay may get further even under
