@@ -108,13 +108,16 @@ class StepCache {
     this.contents = noContents
   })
 
+  /** Otherwise the waiting branches would continue one in each turn of the event loop. */
+  private readonly admitAllWaiters = Effect.suspend(() => this.queryLock.resize(Infinity))
+
   private loadIfMissing(): Effect.Effect<Contents, PersistenceError> {
     if (this.contents !== undefined) return Effect.succeed(this.contents)
     return Effect.map(this.query, (answer) => {
       // If the cache was dropped during the query, it stays empty.
       this.contents ??= toContents(answer)
       return this.contents
-    })
+    }).pipe(Effect.tap(this.admitAllWaiters))
   }
 }
 
