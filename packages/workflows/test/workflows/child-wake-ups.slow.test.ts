@@ -8,6 +8,7 @@ import * as Queue from "effect/Queue"
 import * as Schema from "effect/Schema"
 import * as TestClock from "effect/testing/TestClock"
 import * as Activity from "effect/workflow/Activity"
+import * as DurableClock from "effect/workflow/DurableClock"
 import * as DurableDeferred from "effect/workflow/DurableDeferred"
 import * as Workflow from "effect/workflow/Workflow"
 import { ClusterMachine } from "../../src/ClusterMachine.ts"
@@ -139,6 +140,40 @@ it.effect("a runner stops without waiting for a pause, and the next one delivers
     yield* cluster.start("n1")
     yield* cluster.advance("15 seconds")
     assert.deepEqual(reactions, [0, 1])
+  })
+)
+
+it.effect("a child that ends shortly before its deadline wins the race against it", () =>
+  Effect.gen(function* () {
+    const winners: Array<string> = []
+    const deadline = DurableClock.sleep({ name: "deadline", duration: "6800 millis", inMemoryThreshold: 0 })
+    const race = (n: number) =>
+      DurableDeferred.raceAll({
+        name: `race ${n}`,
+        success: Schema.String,
+        error: Schema.Never,
+        effects: [Effect.as(deadline, "deadline"), Effect.as(Child.execute({ n }), "child")]
+      })
+    const parent = Parent.toLayer(() =>
+      Effect.forEach(Array(childCount).keys(), race, { concurrency: "unbounded" }).pipe(
+        Effect.map((results) => void winners.push(...results))
+      )
+    )
+    const child = Child.toLayer(() => DurableDeferred.await(Go))
+    const app = Layer.merge(parent, child).pipe(
+      Layer.provideMerge(RaftRunner.layerMemory),
+      Layer.provide(ClusterMachine.layerMemory)
+    )
+    yield* Effect.gen(function* () {
+      yield* Parent.execute({}, { discard: true })
+      yield* TestClock.adjust("5 seconds")
+      for (const n of [0, 1, 2]) {
+        yield* endChild(n)
+        yield* TestClock.adjust("500 millis")
+      }
+      yield* TestClock.adjust("5 seconds")
+    }).pipe(Effect.provide(app), Effect.provide(RaftTest.layerClock))
+    assert.deepEqual(winners.slice(0, 4), ["child", "child", "child", "deadline"])
   })
 )
 

@@ -9,6 +9,9 @@
  * has ended, so a parent that only waits for all of its children is not delayed. Signals, timers and
  * interrupts are other requests, and are never held.
  *
+ * Nor is the wake-up of a child in a `DurableDeferred.raceAll`. A replay can't tell which branch has ended
+ * first, so a deadline that passed during the pause could beat a child that had ended in time.
+ *
  * A held wake-up is still stored, and has no reply, so after a crash the next runner delivers it again. What
  * this file knows of the children is only in memory, and only decides when a wake-up passes.
  */
@@ -24,6 +27,7 @@ import * as Option from "effect/Option"
 import * as Rpc from "effect/rpc/Rpc"
 import { WorkflowEngine } from "effect/workflow/WorkflowEngine"
 import { clockType } from "../machine/Message.ts"
+import { isInSavedRace } from "./Mistakes.ts"
 
 /** Up to this many concurrent children, replays are cheap, and no wake-up is held. */
 const maxChildrenWithoutPause = 10
@@ -41,6 +45,8 @@ const makeChildren = () => {
   const running = new Set<string>()
   /** Each replay executes the ended children again, which must not make them count as running. */
   const ended = new Set<string>()
+  /** The children in a race. They never count as running, because nobody waits for those that lose. */
+  const racing = new Set<string>()
   /** The largest size of `running` since it was last empty. So the end of the last child ends a pause. */
   let peakRunning = 0
   /** When a wake-up last passed, by the monotonic clock; `undefined` before the first. */
@@ -84,7 +90,10 @@ const makeChildren = () => {
     if (running.size === 0) peakRunning = 0
   }
 
-  return { awaitPauseEnd, noteExecuted, noteEnded }
+  const noteRacing = (id: string): void => void racing.add(id)
+  const isRacing = (id: string): boolean => racing.has(id)
+
+  return { awaitPauseEnd, noteExecuted, noteEnded, noteRacing, isRacing }
 }
 
 type Children = ReturnType<typeof makeChildren>
@@ -128,7 +137,7 @@ const withPauses = (handlers: Handlers): Handlers => {
       const hasPassedBefore = attempt !== undefined
       if (hasPassedBefore || childExecutionId === undefined) return Effect.void
       children.noteEnded(childExecutionId)
-      return children.awaitPauseEnd
+      return children.isRacing(childExecutionId) ? Effect.void : children.awaitPauseEnd
     })
   return {
     ...handlers,
@@ -168,10 +177,12 @@ export const layer: Layer.Layer<WorkflowEngine, never, WorkflowEngine> = Layer.e
 )
 
 const trackChild = <A, E, R>(execute: Effect.Effect<A, E, R>, id: string): Effect.Effect<A, E, R> =>
-  CurrentChildren.use((children) => {
-    if (children === undefined) return execute
-    children.noteExecuted(id)
-    return Effect.onExit(execute, (exit) =>
+  Effect.gen(function* () {
+    const children = yield* CurrentChildren
+    if (children === undefined) return yield* execute
+    if (yield* isInSavedRace) children.noteRacing(id)
+    else children.noteExecuted(id)
+    return yield* Effect.onExit(execute, (exit) =>
       Effect.sync(() => {
         // If the child has not ended, its parent suspends, which interrupts the call.
         const isStillRunning = Exit.isFailure(exit) && Cause.hasInterrupts(exit.cause)
