@@ -44,8 +44,8 @@ const make = Effect.gen(function* () {
     tags: Iterable<string>
   ) {
     // When this function has returned, Effect adds the finalizer that lets a stopping entity finish its work.
-    // Whatever is added to the activation's scope after that is closed before it, so a workflow that ended
-    // during the stop would have lost its compensations. The real handlers therefore get this older scope.
+    // Finalizers run newest first. So a scope that the background build forked later would close before that
+    // work is done, and a workflow would lose its compensations. We therefore fork the handlers' scope now.
     const lastingScope = lastingScopes.getOrInsertComputed(yield* ActivationScope, Scope.forkUnsafe)
     const context = Context.add(yield* Effect.context(), ActivationScope, lastingScope)
     const { handle } = HandlerBuilds.forkUnsafe(buildPermits.withPermit(build), context, yield* Effect.scope)

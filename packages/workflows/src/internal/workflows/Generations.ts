@@ -33,7 +33,7 @@ export interface Generation {
   readonly requestIds: Set<bigint>
   /** The fiber that has executed the run most recently. */
   fiber: Fiber.Fiber<unknown, unknown> | undefined
-  /** Set when the next generation begins. */
+  /** Set when the next generation begins. `DeletedRuns.ts` then drops whatever the old run still sends. */
   isReplaced: boolean
   /** Opens when the workflow's interrupt is delivered to this generation. */
   readonly interruptArrived: Latch.Latch
@@ -60,7 +60,7 @@ export const make = (storedRunId: (address: EntityAddress) => Effect.Effect<bigi
   return Effect.fnUntraced(function* (build: Effect.Effect<Handlers>) {
     const address = yield* CurrentAddress
     const scope = yield* ActivationScope
-    const builder: Builder = { build, context: yield* Effect.context(), scope: yield* Effect.scope }
+    const factory: HandlerFactory = { build, context: yield* Effect.context(), scope: yield* Effect.scope }
 
     let activation = activations.get(scope)
     if (activation === undefined) {
@@ -69,8 +69,8 @@ export const make = (storedRunId: (address: EntityAddress) => Effect.Effect<bigi
       activations.set(scope, activation)
     }
 
-    const firstHandlers = yield* buildFor(activation.current, builder)
-    const router = new Router(activation, builder, firstHandlers)
+    const firstHandlers = yield* makeHandlers(activation.current, factory)
+    const router = new Router(activation, factory, firstHandlers)
     return HandlerBuilds.toHandlers(Object.keys(firstHandlers), (tag, request) => router.handle(tag, request))
   })
 }
@@ -78,13 +78,13 @@ export const make = (storedRunId: (address: EntityAddress) => Effect.Effect<bigi
 /** Passes each request of an entity to the handlers of the current generation. */
 class Router {
   private readonly activation: Activation
-  private readonly builder: Builder
+  private readonly factory: HandlerFactory
   /** The build of the current generation's handlers. It holds requests back until they exist. */
   private currentBuild: HandlerBuilds.Build
 
-  constructor(activation: Activation, builder: Builder, firstHandlers: Handlers) {
+  constructor(activation: Activation, factory: HandlerFactory, firstHandlers: Handlers) {
     this.activation = activation
-    this.builder = builder
+    this.factory = factory
     this.currentBuild = HandlerBuilds.fromHandlers(firstHandlers)
   }
 
@@ -97,7 +97,10 @@ class Router {
   private handleRun(request: Request): Response {
     // Stopping a generation interrupts its run, which Effect then delivers again. It must not be executed.
     if (this.activation.replacedIds.has(request.requestId)) return suspended
-    if (request.requestId !== this.activation.current.runId) this.replaceGeneration(request.requestId)
+    // This also holds for the very first run, if an early signal has activated the entity before it was
+    // stored.
+    const isNewRun = request.requestId !== this.activation.current.runId
+    if (isNewRun) this.replaceGeneration(request.requestId)
     const generation = this.activation.current
     generation.requestIds.add(request.requestId)
     return Rpc.wrapMap(this.currentBuild.handle("run", request), (execute) => executeIn(generation, execute))
@@ -113,30 +116,48 @@ class Router {
   }
 
   /**
-   * Begins the generation of a new run. The switch is synchronous, so that the old run saves nothing more,
-   * and no later request reaches the old handlers. A background fiber then stops the old generation, and
-   * builds the new handlers.
+   * Begins the generation of a new run. The switch is synchronous, so no later request reaches the old
+   * handlers. Those requests wait while a background fiber stops the old generation and builds new handlers.
    */
   private replaceGeneration(runId: bigint): void {
-    const { activation, builder } = this
+    const { activation, factory } = this
     const old = activation.current
-    old.isReplaced = true
-    for (const id of old.requestIds) activation.replacedIds.add(id)
-    const generation = makeGeneration(old.address, runId, activation.scope)
-    activation.current = generation
+    const next = switchGeneration(activation, runId)
 
-    const stopOldAndBuild = this.currentBuild.awaitEnd.pipe(
-      // Closing the scope makes the engine drop the old run's compensations, as `delete --force` promises.
-      // It comes first, because the interruption would run them.
-      Effect.andThen(Scope.close(old.scope, Exit.void)),
-      Effect.andThen(old.fiber === undefined ? Effect.void : Fiber.interrupt(old.fiber)),
-      Effect.andThen(buildFor(generation, builder)),
-      // If this generation was replaced meanwhile, the requests that wait for it are interrupted too.
-      Effect.tap(() => (generation.isReplaced ? Effect.interrupt : Effect.void))
+    // The old handlers may still be under construction. That must end before their scope is closed.
+    const awaitOldHandlers = this.currentBuild.awaitEnd
+    const buildNext = awaitOldHandlers.pipe(
+      Effect.andThen(stop(old)),
+      Effect.andThen(makeHandlers(next, factory)),
+      Effect.tap(() => interruptIfReplaced(next))
     )
-    this.currentBuild = HandlerBuilds.forkUnsafe(stopOldAndBuild, builder.context, builder.scope)
+    this.currentBuild = HandlerBuilds.forkUnsafe(buildNext, factory.context, factory.scope)
   }
 }
+
+/** Marks the current generation as replaced, and returns the one that takes its place. */
+const switchGeneration = (activation: Activation, runId: bigint): Generation => {
+  const old = activation.current
+  old.isReplaced = true
+  for (const id of old.requestIds) activation.replacedIds.add(id)
+  activation.current = makeGeneration(old.address, runId, activation.scope)
+  return activation.current
+}
+
+/**
+ * Stops a generation without running its compensations, as `delete --force` promises. Closing the scope makes
+ * the engine drop them. That comes first, because interrupting the fiber would run them.
+ */
+const stop = ({ fiber, scope }: Generation): Effect.Effect<void> =>
+  Effect.andThen(Scope.close(scope, Exit.void), fiber === undefined ? Effect.void : Fiber.interrupt(fiber))
+
+/**
+ * A third run can arrive while the handlers of the second are being built. Interrupting that build also
+ * interrupts the requests that wait for it. Effect delivers them again, and the `Router` then sorts them
+ * out.
+ */
+const interruptIfReplaced = (generation: Generation): Effect.Effect<void> =>
+  generation.isReplaced ? Effect.interrupt : Effect.void
 
 const makeGeneration = (
   address: EntityAddress,
@@ -152,15 +173,17 @@ const makeGeneration = (
   interruptArrived: Latch.makeUnsafe()
 })
 
-/** The engine's build of an entity's handlers, with the context and the scope that Effect has given it. */
-interface Builder {
+/**
+ * The engine's effect that makes an entity's handlers, with the context and the scope that Effect gave it.
+ */
+interface HandlerFactory {
   readonly build: Effect.Effect<Handlers>
   readonly context: Context.Context<never>
   readonly scope: Scope.Scope
 }
 
 /** The engine keeps one cache for each `ActivationScope`, so these handlers get the generation's own. */
-const buildFor = (generation: Generation, { build, context }: Builder): Effect.Effect<Handlers> =>
+const makeHandlers = (generation: Generation, { build, context }: HandlerFactory): Effect.Effect<Handlers> =>
   Effect.provideContext(build, Context.add(context, ActivationScope, generation.scope))
 
 /** Executes a run, unless its generation was replaced before it could begin. */
