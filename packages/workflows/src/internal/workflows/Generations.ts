@@ -6,8 +6,12 @@
  * activation, see `Activations.ts`), the engine caches the results of its deferreds, timers and interrupt. A
  * second run goes to the same entity, and would get the first one's approval or skip its sleep.
  *
- * So an activation is divided into _generations_, one for each run. When a run with another id arrives, the
- * old one is stopped, and the engine builds new handlers, with an empty cache.
+ * So an activation is divided into _generations_, one for each run. When a run with another id arrives:
+ *
+ * 1. The `Router` switches to a new generation at once, and holds all requests back.
+ * 2. A background fiber stops the old run. The engine then builds new handlers, with an empty cache.
+ * 3. Effect delivers the requests that step 2 has interrupted again. The `Router` recognizes those of the old
+ *    run by their ids, and answers them itself.
  */
 import { CurrentAddress } from "effect/cluster/Entity"
 import type { EntityAddress } from "effect/cluster/EntityAddress"
@@ -35,7 +39,7 @@ export interface Generation {
   fiber: Fiber.Fiber<unknown, unknown> | undefined
   /** Set when the next generation begins. `DeletedRuns.ts` then drops whatever the old run still sends. */
   isReplaced: boolean
-  /** Opens when the workflow's interrupt is delivered to this generation. */
+  /** Opens when the workflow's interrupt is delivered. Steps wait for that (see `InterruptArrival.ts`). */
   readonly interruptArrived: Latch.Latch
 }
 
@@ -97,8 +101,8 @@ class Router {
   private handleRun(request: Request): Response {
     // Stopping a generation interrupts its run, which Effect then delivers again. It must not be executed.
     if (this.activation.replacedIds.has(request.requestId)) return suspended
-    // This also holds for the very first run, if an early signal has activated the entity before it was
-    // stored.
+
+    // Even the first run is new if an early signal has activated the entity before that run was stored.
     const isNewRun = request.requestId !== this.activation.current.runId
     if (isNewRun) this.replaceGeneration(request.requestId)
     const generation = this.activation.current
