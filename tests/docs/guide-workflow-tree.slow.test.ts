@@ -21,8 +21,7 @@ it.effect("in a tree of parents, a child's end replays only its own group", () =
       requests++
       return Invite.execute({ id })
     }
-    // The invitations end five seconds apart, which is too far for two of them to share a replay. The first
-    // one fails, which must not end its group.
+    // The invitations end one by one. The first one fails, which must not end its group.
     const InviteLive = Invite.toLayer(({ id }) =>
       DurableClock.sleep({ name: "answer", duration: `${5 * id} seconds`, inMemoryThreshold: 0 }).pipe(
         Effect.andThen(id === 1 ? Effect.fail("bounced") : Effect.void)

@@ -1,7 +1,6 @@
-/** How often, and how soon, the ends of its children replay a parent. */
+/** A parent with many children must notice the end of each one at once. */
 import { RaftTest } from "@effect-raft/testing"
 import { assert, it } from "@effect/vitest"
-import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Queue from "effect/Queue"
@@ -14,7 +13,6 @@ import * as Workflow from "effect/workflow/Workflow"
 import { ClusterMachine } from "../../src/ClusterMachine.ts"
 import * as RaftRunner from "../../src/RaftRunner.ts"
 import * as Step from "../../src/Step.ts"
-import * as VirtualRunner from "../support/VirtualRunner.ts"
 
 const Parent = Workflow.make("Parent", { payload: {}, idempotencyKey: () => "one" })
 const Child = Workflow.make("Child", { payload: { n: Schema.Int }, idempotencyKey: ({ n }) => String(n) })
@@ -22,126 +20,8 @@ const Go = DurableDeferred.make("go")
 
 const endChild = (n: number) => Step.signal(Child, { n }, Go, undefined)
 
-/** With this many children, a pause takes two seconds. */
+/** Enough children that many branches of one replay wait for its saved steps at once. */
 const childCount = 20
-
-/**
- * A parent that waits for all of its children at once, each of which waits for `Go`. `react` is the parent's
- * step after each child.
- */
-const makeFamily = (react: (n: number) => Effect.Effect<void>) => {
-  const counts = { executions: 0 }
-  const branch = (n: number) =>
-    Effect.andThen(Child.execute({ n }), Activity.make({ name: `after ${n}`, execute: react(n) }))
-  const parent = Parent.toLayer(() => {
-    counts.executions++
-    return Effect.forEach(Array(childCount).keys(), branch, { concurrency: "unbounded", discard: true })
-  })
-  const child = Child.toLayer(() => DurableDeferred.await(Go))
-  return { counts, workflows: Layer.merge(parent, child) }
-}
-
-/** Starts that family on a node whose runner gives its entities Effect's 15 seconds to stop. */
-const startFamily = Effect.gen(function* () {
-  /** The children after which the parent has taken its step, in order. */
-  const reactions: Array<number> = []
-  const { counts, workflows } = makeFamily((n) => Effect.sync(() => void reactions.push(n)))
-  const runner = Layer.unwrap(
-    ClusterMachine.useSync((machine) => VirtualRunner.layer("one", Layer.succeed(ClusterMachine, machine)))
-  )
-  const app = Layer.provideMerge(workflows, runner)
-  const cluster = yield* RaftTest.make(ClusterMachine, { app, size: 1 })
-  /** Makes a call, and gives the workflows half a second to react. */
-  const settle = <A, E>(call: Effect.Effect<A, E, Layer.Success<typeof app>>) =>
-    Effect.suspend(() => cluster.drive(Effect.provide(call, cluster.app("n1")))).pipe(
-      Effect.tap(cluster.advance("500 millis"))
-    )
-  const id = yield* settle(Parent.execute({}, { discard: true }))
-  yield* cluster.advance("5 seconds")
-  const state = Effect.map(settle(Parent.poll(id)), (result) => result.valueOrUndefined?._tag)
-  return { cluster, counts, id, reactions, settle, state }
-})
-
-/** Ends the children 0 and 1, so that the wake-up of the second is held for one more second. */
-const startWithHeldWakeUp = Effect.tap(startFamily, ({ reactions, settle }) =>
-  Effect.gen(function* () {
-    yield* settle(endChild(0))
-    yield* settle(endChild(1))
-    assert.deepEqual(reactions, [0])
-  })
-)
-
-it.effect("children that end within seconds share replays", () =>
-  Effect.gen(function* () {
-    const { counts, reactions, settle } = yield* startFamily
-    for (let n = 0; n < childCount; n++) yield* settle(endChild(n))
-
-    assert.lengthOf(reactions, childCount)
-    // The start, the first child, the last child, and at most two for each of five pauses in ten seconds.
-    assert.isAtMost(counts.executions, 13)
-  })
-)
-
-it.effect("a held wake-up passes after the pause, and a lone one after that passes at once", () =>
-  Effect.gen(function* () {
-    const { cluster, reactions, settle } = yield* startWithHeldWakeUp
-    yield* cluster.advance("1500 millis")
-    assert.deepEqual(reactions, [0, 1])
-
-    yield* cluster.advance("2 seconds")
-    yield* settle(endChild(2))
-    assert.deepEqual(reactions, [0, 1, 2])
-  })
-)
-
-it.effect("the end of the last child ends a pause", () =>
-  Effect.gen(function* () {
-    const { reactions, settle } = yield* startWithHeldWakeUp
-    const otherChildren = Array(childCount).keys().drop(2)
-    yield* settle(Effect.forEach(otherChildren, endChild))
-    assert.lengthOf(reactions, childCount)
-  })
-)
-
-it.effect("a signal replays the parent during a pause", () =>
-  Effect.gen(function* () {
-    const { reactions, settle } = yield* startWithHeldWakeUp
-    yield* settle(Step.signal(Parent, {}, Go, undefined))
-    assert.deepEqual(reactions, [0, 1])
-  })
-)
-
-it.effect("an interrupt ends the parent during a pause", () =>
-  Effect.gen(function* () {
-    const { id, settle, state } = yield* startWithHeldWakeUp
-    yield* settle(Parent.interrupt(id))
-    assert.strictEqual(yield* state, "Complete")
-  })
-)
-
-it.effect("after a crash during a pause, the next runner delivers the held wake-up", () =>
-  Effect.gen(function* () {
-    const { cluster, reactions } = yield* startWithHeldWakeUp
-    yield* cluster.kill("n1")
-    yield* cluster.start("n1")
-    // The locks of the crashed runner must expire first.
-    yield* cluster.advance("1 minute")
-    assert.deepEqual(reactions, [0, 1])
-  })
-)
-
-it.effect("a runner stops without waiting for a pause, and the next one delivers the held wake-up", () =>
-  Effect.gen(function* () {
-    const { cluster, reactions } = yield* startWithHeldWakeUp
-    const beganMillis = yield* Clock.currentTimeMillis
-    yield* cluster.stop("n1")
-    assert.isBelow((yield* Clock.currentTimeMillis) - beganMillis, 500)
-
-    yield* cluster.start("n1")
-    yield* cluster.advance("15 seconds")
-    assert.deepEqual(reactions, [0, 1])
-  })
-)
 
 it.effect("a child that ends shortly before its deadline wins the race against it", () =>
   Effect.gen(function* () {
@@ -177,12 +57,18 @@ it.effect("a child that ends shortly before its deadline wins the race against i
   })
 )
 
-// If a wake-up is held, this test times out.
+// If a wake-up waited for a timer, this test would time out.
 it.effect("while the clock stands still, each child wakes the parent", () =>
   Effect.gen(function* () {
     const reactions = yield* Queue.unbounded<number>()
-    const { workflows } = makeFamily((n) => Effect.asVoid(Queue.offer(reactions, n)))
-    const app = workflows.pipe(
+    const react = (n: number) =>
+      Activity.make({ name: `after ${n}`, execute: Effect.asVoid(Queue.offer(reactions, n)) })
+    const branch = (n: number) => Effect.andThen(Child.execute({ n }), react(n))
+    const parent = Parent.toLayer(() =>
+      Effect.forEach(Array(childCount).keys(), branch, { concurrency: "unbounded", discard: true })
+    )
+    const child = Child.toLayer(() => DurableDeferred.await(Go))
+    const app = Layer.merge(parent, child).pipe(
       Layer.provideMerge(RaftRunner.layerMemory),
       Layer.provide(ClusterMachine.layerMemory)
     )

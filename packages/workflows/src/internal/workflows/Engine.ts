@@ -17,7 +17,6 @@ import * as StepEngine from "../steps/StepEngine.ts"
 import * as StepCache from "../storage/StepCache.ts"
 import * as BlockedExits from "./BlockedExits.ts"
 import * as Blocking from "./Blocking.ts"
-import * as ChildWakeUps from "./ChildWakeUps.ts"
 import * as Compensations from "./Compensations.ts"
 import * as Defects from "./Defects.ts"
 import { aroundWorkflows } from "./EngineWrappers.ts"
@@ -57,6 +56,5 @@ export const layer = layerTop.pipe(
   // Below `Mistakes`, because it can execute a step twice, which would look like a name that is used twice.
   Layer.provide(StepEngine.layer),
   Layer.provide(StepCache.layer),
-  Layer.provide(ChildWakeUps.layer),
-  Layer.provide(Layer.provide(ClusterWorkflowEngine.layer, ChildWakeUps.layerSharding))
+  Layer.provide(ClusterWorkflowEngine.layer)
 )
