@@ -173,7 +173,8 @@ const entries = {
   },
   lifetimes: {
     load: async () => (await import("../../packages/workflows/test/support/lifetimes/LifetimeRuns.ts")).run,
-    rareSeeds: [102, 107]
+    // In seed 39, the build of a workflow's handlers times out.
+    rareSeeds: [39, 102, 107]
   }
 } satisfies Record<string, Simulation>
 

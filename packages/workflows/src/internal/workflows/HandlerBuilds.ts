@@ -9,6 +9,7 @@
 import type * as Context from "effect/Context"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
 import * as Fiber from "effect/Fiber"
 import * as Rpc from "effect/rpc/Rpc"
 import type * as Scope from "effect/Scope"
@@ -43,9 +44,11 @@ export const forkUnsafe = (
   const built = Deferred.makeUnsafe<Handlers>()
   /** Set when the build has succeeded, and the requests that were waiting have reached their handlers. */
   let readyHandlers: Handlers | undefined
-  const noteReady = Effect.map(Deferred.await(built), (handlers) => {
-    readyHandlers = handlers
+  // A failed build is reported through the requests that wait for it, so this fiber must not die of it too.
+  const noteReady = Effect.map(Effect.exit(Deferred.await(built)), (exit) => {
+    if (Exit.isSuccess(exit)) readyHandlers = exit.value
   })
+  // `noteReady` runs after the waiting requests have been resumed, so no later request overtakes them.
   build.pipe(Deferred.into(built), Effect.andThen(noteReady), Effect.runForkWith(context), Fiber.runIn(scope))
 
   const handle = (tag: string, request: Request): Response => {
