@@ -64,7 +64,10 @@ export const checkGot = (model: Model, { isSuccess, result, run: name, step }: E
   const source = model.runNamed(runOfResult(result))
   const isOwn = step.startsWith("Child") || source === run
   model.ensure(isOwn, "OwnResults", `${name} gets ${result} of another run`)
-  const isStale = run.discarded.has(result) || (source !== run && source.restartedBy === run)
+  // A deletion cancels the restart of the run's children. Its last execution may still read their old
+  // results.
+  const awaitsRestart = source !== run && source.restartedBy === run && !run.isDeleted
+  const isStale = run.discarded.has(result) || awaitsRestart
   model.ensure(!isStale, "RestartDiscards", `${name} gets ${result} from before its restart`)
   const earlier = run.results.get(step)?.result ?? result
   model.ensure(earlier === result, "SameResults", `${name} has got ${earlier}, and now gets ${result}`)
