@@ -52,7 +52,7 @@ it.effect("a child that ends shortly before its deadline wins the race against i
         yield* TestClock.adjust("500 millis")
       }
       yield* TestClock.adjust("5 seconds")
-    }).pipe(Effect.provide(app), Effect.provide(RaftTest.layerClock))
+    }).pipe(Effect.provide(Layer.provideMerge(app, RaftTest.layerClock)))
     assert.deepEqual(winners.slice(0, 4), ["child", "child", "child", "deadline"])
   })
 )
