@@ -1,4 +1,7 @@
-/** The cases in which a blocked workflow need not wait for a release. `unreadable.test.ts` has the others. */
+/**
+ * The cases in which a blocked workflow need not wait for a release. `unreadable.slow.test.ts` has the
+ * others.
+ */
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
