@@ -81,7 +81,7 @@ for (const { error, problem, state } of [
   { problem: "has used up its attempts", error: "no reply", state: "failed" },
   { problem: "fails permanently", error: new PermanentFailure({ message: "bad key" }), state: "interrupted" }
 ]) {
-  stepTest(`an undo that ${problem} logs errors, and goes on until it succeeds`, function* (world) {
+  stepTest(`an undo that ${problem} logs errors, and retries until it succeeds`, function* (world) {
     const provider = makeFlakyProvider(world, "refund")
     const undo = Effect.mapError(provider.call, () => error)
     const pay = Step.make("pay", Effect.void, { maxAttempts: 2, undo })

@@ -46,7 +46,7 @@ export const run = Effect.fnUntraced(function* <A, E, R>(
         const reason = `attempt ${retry.attempt} of the step "${step.name}" was its last, and failed`
         return yield* block(execution, `${reason}: ${ErrorText.describeError(error)}`)
       }
-      // The step may neither be given up nor wait for an operator, so it goes on beyond its last attempt.
+      // The step may neither be given up nor wait for an operator, so it continues past its last attempt.
     }
     yield* logRetry(runner, step.name, retry, error)
 
