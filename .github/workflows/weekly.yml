@@ -54,4 +54,4 @@ jobs:
       - name: Run the SQL tests on the newest Node
         run: |
           node --print '"Node " + process.versions.node + ", SQLite " + process.versions.sqlite' >>"$GITHUB_STEP_SUMMARY"
-          TEST_SCALE=1 npx -y pnpm@12 exec vitest run --project test --project processes --project e2e packages/sqlite sql- slow-queries tests/release/formats.process.test.ts
+          TEST_SCALE=1 npx -y pnpm@12 exec vitest run --project test --project processes --project e2e packages/sqlite sql- slow-queries tests/release/formats/

@@ -3,9 +3,9 @@
  * messages that travel inside others: those of sessions, and those of _query sets_, which are groups of live
  * queries whose answers change together.
  *
- * `record.ts` encodes the examples into a release's `clients.json`. `formats.process.test.ts` then decodes
- * the recorded bytes with today's codecs, and encodes them again. It finds each codec by its name in
- * `formats`, so don't rename or remove an example that a release has recorded.
+ * `record.ts` encodes the examples into a release's `clients.json`. `codecs.process.test.ts` then decodes the
+ * recorded bytes with today's codecs, and encodes them again. It finds each codec by its name in `formats`,
+ * so don't rename or remove an example that a release has recorded.
  */
 import * as RemoteQuerySet from "@effect-raft/core/internal/machines/live/RemoteQuerySet"
 import * as RemoteStreams from "@effect-raft/core/internal/machines/live/RemoteStreams"

@@ -3,8 +3,8 @@
  * in one piece, but spreads a large struct, tuple or collection over several frames. This state has a large
  * value of each kind.
  *
- * `record.ts` saves its encoding and its digest for each release, and `formats.process.test.ts` compares
- * those recordings with `state`. So do not change the state or its Schema.
+ * `record.ts` saves its encoding and its digest for each release, and `codecs.process.test.ts` compares those
+ * recordings with `state`. So do not change the state or its Schema.
  */
 import * as Zlib from "node:zlib"
 import * as StateCodec from "@effect-raft/core/internal/machines/state/StateCodec"

@@ -1,6 +1,6 @@
 /**
  * An example of everything that nodes send to each other over TCP: the frames of the handshake, and a message
- * of each kind. `record.ts` saves their bytes as `peers.json`, and `formats.process.test.ts` checks that the
+ * of each kind. `record.ts` saves their bytes as `peers.json`, and `codecs.process.test.ts` checks that the
  * current code still decodes and encodes those of each release in the same way (see `Recorded.ts`).
  *
  * The examples are only encoded and decoded, and no node receives them. So their values are arbitrary, and

@@ -1,6 +1,6 @@
 /**
  * The application whose files `ShopRecording.ts` records for each release, and with which
- * `formats.process.test.ts` reads them again. It has two state machines: `Shop` sells seats in SQLite, and
+ * `files.process.test.ts` reads them again. It has two state machines: `Shop` sells seats in SQLite, and
  * `Venue` lists them in memory. Its commands are chosen to leave many different things in the log, and not to
  * make a sensible shop.
  *

@@ -1,6 +1,6 @@
 /**
  * Computes the digests of the state in a backup of the application of `Shop.ts`. `ShopRecording.ts` records
- * them for each release, and `formats.process.test.ts` checks that today's code computes the same ones.
+ * them for each release, and `files.process.test.ts` checks that today's code computes the same ones.
  */
 import * as fs from "node:fs"
 import { Backup } from "@effect-raft/core"

@@ -8,7 +8,7 @@
  * - `archive`: the first backup, and the log that follows it.
  *
  * The node runs four times on the same data directory, each time with a later clock. No test calls `record`:
- * it runs once for each release, and `formats.process.test.ts` reads the files that it has left.
+ * it runs once for each release, and `files.process.test.ts` reads the files that it has left.
  */
 import * as assert from "node:assert/strict"
 import * as fs from "node:fs"
@@ -148,7 +148,7 @@ const sell = Effect.fnUntraced(function* ({ block, failedJobsAfterwards, waitlis
 })
 
 /**
- * The library's `scrubMillis`. In `formats.process.test.ts`, the test "have the constants of 0.1.0" pins it.
+ * The library's `scrubMillis`. In `rules.process.test.ts`, the test "have the constants of 0.1.0" pins it.
  */
 const scrubInterval = "2 seconds"
 
@@ -158,7 +158,7 @@ const scrubInterval = "2 seconds"
  * database large enough, and after a sleep of one whole interval, `Report` falls into a new one.
  *
  * The step itself is not asserted. Its result is checked by the test "an export of the shop's archive matches
- * the digests in its segments, …" in `formats.process.test.ts`, which replays this entry and compares the
+ * the digests in its segments, …" in `files.process.test.ts`, which replays this entry and compares the
  * digest after it.
  */
 const causeScrubStep = Effect.andThen(

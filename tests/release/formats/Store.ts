@@ -1,6 +1,6 @@
 /**
  * A real node without peers, which runs the key-value store, its HTTP API, and a second state machine with a
- * schedule. `record.ts` fills its data directory for each release, and `formats.process.test.ts` starts it on
+ * schedule. `record.ts` fills its data directory for each release, and `files.process.test.ts` starts it on
  * those directories and on restored backups.
  *
  * The node is assembled from internal parts, because the tests must send a command again in a session that an

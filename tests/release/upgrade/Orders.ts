@@ -1,7 +1,7 @@
 /**
- * The workflow with which `upgrade.e2e.test.ts` and `formats.process.test.ts` check that stored workflows
- * survive an upgrade. Effect's engine finds saved steps by the names below, so the recordings depend on
- * those.
+ * The workflow with which `upgrade.e2e.test.ts` and `formats/workflows.process.test.ts` check that stored
+ * workflows survive an upgrade. Effect's engine finds saved steps by the names below, so the recordings
+ * depend on those.
  *
  * The earlier release runs this folder too, so it may use only public APIs that both releases have.
  */

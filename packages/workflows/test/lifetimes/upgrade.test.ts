@@ -1,7 +1,7 @@
 /**
  * The switch to version 2 or 3 of `ClusterMachine`, for workflows that version 0 has stored without the links
- * to the children that they share. `tests/release/formats.process.test.ts` opens real directories of earlier
- * releases.
+ * to the children that they share. `tests/release/formats/workflows.process.test.ts` opens real directories
+ * of earlier releases.
  */
 import * as MachineReads from "@effect-raft/core/internal/machines/host/MachineReads"
 import { assert, describe, it, vi } from "vitest"
