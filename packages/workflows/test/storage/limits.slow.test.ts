@@ -9,7 +9,7 @@
  * `VirtualRunner.layer` is that runner, which has no sockets. A _chunk_ is a reply that carries a part of a
  * stream. The client acknowledges each chunk.
  */
-import { fromReason, CommandTooLarge, OutcomeUnknown } from "@effect-raft/core/RaftError"
+import { fromReason, CommandTooLarge, OutcomeUnknown, Overloaded } from "@effect-raft/core/RaftError"
 import { assert, describe, it } from "@effect/vitest"
 import * as ClusterSchema from "effect/cluster/ClusterSchema"
 import * as ClusterWorkflowEngine from "effect/cluster/ClusterWorkflowEngine"
@@ -42,6 +42,9 @@ const maxCommandBytes = 10_000
 
 /** The default size limit of a query on a real node. */
 const maxQueryBytes = 1024 * 1024
+
+const lostAnswer = fromReason(new OutcomeUnknown({ detail: "test" }))
+const overloaded = fromReason(new Overloaded({ bound: "maxCalls", limit: 8 }))
 
 type Methods = ClusterMachine["Service"]
 
@@ -170,7 +173,7 @@ describe("with a whole runner", () => {
     "a stream delivers each chunk once although saving one has an unknown outcome, and then takes $delay",
     ({ config, delay }) => {
       // Each fault in turn hits one call, after that call has saved its replies.
-      const faults = [Effect.fail(fromReason(new OutcomeUnknown({ detail: "test" }))), Effect.sleep(delay)]
+      const faults = [Effect.fail(lostAnswer), Effect.sleep(delay)]
       const unreliableMachine = machineWith((original) => ({
         SaveReplies: (...args) =>
           Effect.tap(original.SaveReplies(...args), () => faults.shift() ?? Effect.void)
@@ -183,6 +186,32 @@ describe("with a whole runner", () => {
         const client = (yield* Library.client)("a")
         assert.deepStrictEqual(yield* Stream.runCollect(client.Pages()), ["1", "2", "3"])
         assert.isEmpty(faults)
+      }).pipe(Effect.provide(library), runWithinAMinute)
+    }
+  )
+
+  it.effect(
+    "a stream delivers each chunk once if saving one has an unknown outcome, and is then refused",
+    () => {
+      let callCount = 0
+      const unreliableMachine = machineWith((original) => ({
+        SaveReplies: (...args) =>
+          Effect.suspend(() => {
+            callCount++
+            const save = original.SaveReplies(...args)
+            // The first call saves its chunk, and loses the answer. Its repetition has no effect.
+            if (callCount === 1) return Effect.andThen(save, Effect.fail(lostAnswer))
+            if (callCount === 2) return Effect.fail(overloaded)
+            return save
+          })
+      }))
+      const library = Library.toLayer({
+        Read: () => Effect.succeed("text"),
+        Pages: () => Stream.make("1", "2", "3").pipe(Stream.rechunk(1))
+      }).pipe(Layer.provideMerge(VirtualRunner.layer("one", unreliableMachine)))
+      return Effect.gen(function* () {
+        const client = (yield* Library.client)("a")
+        assert.deepStrictEqual(yield* Stream.runCollect(client.Pages()), ["1", "2", "3"])
       }).pipe(Effect.provide(library), runWithinAMinute)
     }
   )
