@@ -168,7 +168,7 @@ const checkIdle = (state: ClusterState, family: Family, nowMillis: number): Refu
   return (
     checkEach(descendants, checkNotActive) ??
     checkEach(members, (member) => checkNoJob(state, member)) ??
-    // Only the root's end counts, because a replaced child gets an empty cache (see `Generations.ts`).
+    // Only the root's end counts, because a replaced child gets an empty cache (see `RunRouter.ts`).
     checkNotCached(root, cacheable, nowMillis)
   )
 }

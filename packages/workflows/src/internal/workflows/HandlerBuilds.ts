@@ -1,7 +1,6 @@
 /**
  * Builds the handlers of a workflow's entity in a fiber of their own, and holds the entity's requests back
- * until that _build_ has ended. `Activations.ts` does so for a new entity, and `Generations.ts` for a new
- * run.
+ * until that _build_ has ended. `Activations.ts` does so for a new entity, and `RunRouter.ts` for a new run.
  *
  * If a build dies, so do the requests. Effect then logs the defect, builds the handlers again after a
  * backoff, and delivers those requests again. It also delivers them again if the build is interrupted.

@@ -1,9 +1,9 @@
 /**
  * Lets a running step notice that someone has interrupted its workflow. The interrupt is a request to the
- * workflow's entity. `Generations.ts` sees each such request, and opens the latch for which this file waits.
+ * workflow's entity. `RunRouter.ts` sees each such request, and opens the latch for which this file waits.
  */
 import * as Effect from "effect/Effect"
-import { CurrentGeneration } from "./Generations.ts"
+import { CurrentGeneration } from "./Generation.ts"
 
 /**
  * Waits until an interrupt arrives for the current workflow. It misses one that was answered before the

@@ -1,0 +1,68 @@
+/**
+ * A _generation_ is what a runner keeps in memory for one _run_, the stored request that executes a workflow:
+ * the engine's handlers with their cache, and the fiber of the workflow's function. If the run is deleted and
+ * another one gets its execution id, `RunRouter.ts` _replaces_ the generation.
+ */
+import type { EntityAddress } from "effect/cluster/EntityAddress"
+import * as Context from "effect/Context"
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as Fiber from "effect/Fiber"
+import * as Latch from "effect/Latch"
+import * as Scope from "effect/Scope"
+import { ActivationScope } from "./Activations.ts"
+import { type Handlers, suspended } from "./HandlerBuilds.ts"
+
+/** The generation of the workflow that the current fiber executes; `undefined` outside a workflow. */
+export const CurrentGeneration = Context.Reference<Generation | undefined>(
+  "@effect-raft/workflows/Generation",
+  { defaultValue: () => undefined }
+)
+
+export class Generation {
+  readonly address: EntityAddress
+  /** The id of the run; `undefined` if no run was stored when the entity was loaded into memory. */
+  readonly runId: bigint | undefined
+  /** Opens when the workflow's interrupt is delivered. Steps wait for that (see `InterruptArrival.ts`). */
+  readonly interruptArrived: Latch.Latch = Latch.makeUnsafe()
+  /** `RunRouter.ts` sets this when the next run arrives, some time before `stop` has ended this one. */
+  isReplaced = false
+  /** The engine ties its cache and the workflow's compensations to this scope. */
+  private readonly scope: Scope.Closeable
+  /** The fiber of the latest `execute`. A run is executed again each time that its workflow wakes. */
+  private fiber: Fiber.Fiber<unknown, unknown> | undefined
+
+  /** The generation ends at the latest when `entityScope` closes. */
+  constructor(address: EntityAddress, runId: bigint | undefined, entityScope: Scope.Scope) {
+    this.address = address
+    this.runId = runId
+    this.scope = Scope.forkUnsafe(entityScope)
+  }
+
+  /**
+   * The engine keeps one cache for each `ActivationScope`, so handlers with a new scope have an empty one.
+   */
+  buildHandlers(engineBuild: Effect.Effect<Handlers>): Effect.Effect<Handlers> {
+    return Effect.provideService(engineBuild, ActivationScope, this.scope)
+  }
+
+  /** Executes the engine's handler of the run, unless the generation was replaced before it could begin. */
+  execute(handleRun: Effect.Effect<unknown, unknown>): Effect.Effect<unknown, unknown> {
+    return Effect.withFiber((fiber) => {
+      if (this.isReplaced) return suspended
+      this.fiber = fiber
+      return Effect.provideService(handleRun, CurrentGeneration, this)
+    })
+  }
+
+  /**
+   * Stops the run without its compensations, as `delete --force` promises. Closing the scope makes the engine
+   * drop them. That comes first, because interrupting the fiber would run them.
+   */
+  stop(): Effect.Effect<void> {
+    const interruptFiber = Effect.suspend(() =>
+      this.fiber === undefined ? Effect.void : Fiber.interrupt(this.fiber)
+    )
+    return Effect.andThen(Scope.close(this.scope, Exit.void), interruptFiber)
+  }
+}
