@@ -4,7 +4,7 @@
  * An application spreads a feature (a result of `implement`, or a `Contract.merge` of such results) into its
  * definition. A spread can lose things without a trace: in `{ ...Members, ...Billing }`, the commands of
  * `Billing` replace those of `Members`. So each feature carries a _manifest_, which lists all of its
- * _members_: its methods and crons. `definition/FeatureChecks.ts` compares the definition with that list.
+ * _members_: its methods and crons. `definition/LostMembers.ts` compares the definition with that list.
  *
  * The manifest is stored under a new symbol for each feature, which no other spread can overwrite. Each
  * member carries it too, in case the application takes only `Billing.commands`. So a member of a merged
