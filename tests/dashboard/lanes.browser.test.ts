@@ -64,6 +64,7 @@ it("an operator can see throttled jobs, and pause, resume and cancel one lane", 
   await pausedNote.waitFor()
   await row("paused").waitFor()
   await button("Resume the lane").click()
+  await dialog.getByText(`Resumed the lane ${odd} of Notify.`).waitFor()
   await pausedNote.waitFor({ state: "detached" })
 
   // A change of the filter withdraws the confirmation.
@@ -137,6 +138,44 @@ it("the lanes with the most waiting jobs are listed, and a result or a cancellat
   await page.close()
 })
 
+it("a failure that arrives after the user has chosen another lane names the lane that it is about", async ({
+  open
+}) => {
+  const { send, url } = await startNode()
+  for (const tenant of ["acme", "acme", "globex", "globex"]) await send(tenant)
+  const page = await open(url)
+  const { button, dialog } = locate(page)
+  const mayAnswer = Promise.withResolvers<void>()
+  await page.route("**/leader/schedule/pause", async (route) => {
+    await mayAnswer.promise
+    await route.fulfill({ body: "" })
+  })
+  await button("Manage the schedule").click()
+  await button("acme of Notify 1").click()
+  await button("Pause the lane").click()
+  await button("globex of Notify 1").click()
+  await dialog.getByText("Lane globex of Notify", { exact: true }).waitFor()
+  mayAnswer.resolve()
+  await dialog.getByText(/^Pause the lane acme of Notify: .*The change may have been made/).waitFor()
+  await page.close()
+})
+
+it("resuming a lane says which other pause still holds its jobs back", async ({ open }) => {
+  const { send, url } = await startNode()
+  for (const tenant of ["acme", "acme"]) await send(tenant)
+  const page = await open(url)
+  const { button, dialog } = locate(page)
+  await button("Manage the schedule").click()
+  await button("Pause all").click()
+  await dialog.getByText("Paused the whole schedule.").waitFor()
+  await dialog.getByLabel("Name").selectOption({ label: "Notify" })
+  await dialog.getByLabel("Lane", { exact: true }).fill("acme")
+  await button("Pause the lane").click()
+  await button("Resume the lane").click()
+  await dialog.getByText("Resumed the lane acme of Notify. Still paused: the whole schedule.").waitFor()
+  await page.close()
+})
+
 it("after the user's own change, the list is read at once, and leaves a page that has become empty", async ({
   open
 }) => {
@@ -180,7 +219,7 @@ it("after a change whose answer was lost, the list shows its effect, although th
   await row("lane acme").click()
   await button("Cancel item…").click()
   await button("Cancel it").click()
-  await dialog.getByText("The change may have been made").waitFor()
+  await dialog.getByText(/^Cancel Notify \(.+\): .*The change may have been made/).waitFor()
   await dialog.getByText("No items match.").waitFor()
   await page.close()
 })
@@ -197,7 +236,7 @@ it("a list that is not from the leader says so, and why", async ({ open }) => {
   await page.close()
 })
 
-it("a list that reaches its limit suggests choosing a name only while none is chosen", async ({ open }) => {
+it("a list that reaches its limit says so, in its note and before a cancellation", async ({ open }) => {
   const { send, url } = await startNode()
   await send("acme")
   const page = await open(url)
@@ -215,6 +254,10 @@ it("a list that reaches its limit suggests choosing a name only while none is ch
   await dialog.getByText(`${limitNote} Choose a name to see later items.`).waitFor()
   await dialog.getByLabel("Name").selectOption({ label: "Notify" })
   await dialog.getByText(limitNote, { exact: true }).waitFor()
+
+  await dialog.getByLabel("Lane", { exact: true }).fill("acme")
+  await button("Cancel the lane…").click()
+  await dialog.getByText("It has at least 10,000 jobs, and up to that many will be removed.").waitFor()
   await page.unrouteAll({ behavior: "wait" })
   await page.close()
 })

@@ -55,32 +55,49 @@ export const readDetails = (id: string): Promise<Request.Answer<Details>> =>
 /** A change that has been sent. */
 export type Change = Promise<Request.Answer<string>>
 
-const send = <Reply>(operation: string, body: object): Promise<Request.Answer<Reply>> =>
-  Request.post(`/leader/schedule/${operation}`, body)
-
-const itemHasChanged = { problem: "The item has changed in the meantime, so nothing was done" }
-
-export const retry = async ({ id, name }: ScheduledItem): Change => {
-  const answer = await send<{ retried: boolean }>("retry", { id })
-  if ("problem" in answer) return answer
-  return answer.result.retried ? { result: `${name} (${id}) is pending again.` } : itemHasChanged
+/**
+ * Sends a change. A problem begins with the change's `title`, because the user may have chosen another lane
+ * or item by the time that it arrives.
+ */
+const send = async <Reply>(
+  title: string,
+  operation: string,
+  body: object
+): Promise<Request.Answer<Reply>> => {
+  const answer = await Request.post<Reply>(`/leader/schedule/${operation}`, body)
+  return "problem" in answer ? { ...answer, problem: `${title}: ${answer.problem}` } : answer
 }
 
-export const cancel = async ({ id, name }: ScheduledItem): Change => {
-  const answer = await send<{ cancelled: boolean }>("cancel", { id })
+const describeItem = ({ id, name }: ScheduledItem): string => `${name} (${id})`
+
+const changedMeanwhile = (item: ScheduledItem): Request.Failure => ({
+  problem: `${describeItem(item)} has changed in the meantime, so nothing was done`
+})
+
+export const retry = async (item: ScheduledItem): Change => {
+  const answer = await send<{ retried: boolean }>(`Retry ${describeItem(item)}`, "retry", { id: item.id })
   if ("problem" in answer) return answer
-  return answer.result.cancelled ? { result: `${name} (${id}) was cancelled.` } : itemHasChanged
+  return answer.result.retried
+    ? { result: `${describeItem(item)} is pending again.` }
+    : changedMeanwhile(item)
+}
+
+export const cancel = async (item: ScheduledItem): Change => {
+  const answer = await send<{ cancelled: boolean }>(`Cancel ${describeItem(item)}`, "cancel", { id: item.id })
+  if ("problem" in answer) return answer
+  return answer.result.cancelled ? { result: `${describeItem(item)} was cancelled.` } : changedMeanwhile(item)
 }
 
 /** Unlike `cancel`, this spares an item that somebody has retried since the list was read. */
-export const cancelFailed = async ({ id, name }: ScheduledItem): Change => {
-  const answer = await send<{ count: number }>("failed", { action: "Cancel", ids: [id] })
+export const cancelFailed = async (item: ScheduledItem): Change => {
+  const body = { action: "Cancel", ids: [item.id] }
+  const answer = await send<{ count: number }>(`Cancel ${describeItem(item)}`, "failed", body)
   if ("problem" in answer) return answer
-  return answer.result.count > 0 ? { result: `${name} (${id}) was cancelled.` } : itemHasChanged
+  return answer.result.count > 0 ? { result: `${describeItem(item)} was cancelled.` } : changedMeanwhile(item)
 }
 
 export const cancelLane = async (lane: Lane): Change => {
-  const answer = await send<{ count: number }>("cancel-lane", lane)
+  const answer = await send<{ count: number }>(`Cancel ${describeSelector(lane)}`, "cancel-lane", lane)
   if ("problem" in answer) return answer
   const { count } = answer.result
   if (count === 0) return { problem: `No job can be cancelled in ${describeSelector(lane)}` }
@@ -89,12 +106,12 @@ export const cancelLane = async (lane: Lane): Change => {
 }
 
 export const pause = async (selector: Selector): Change => {
-  const answer = await send("pause", selector)
+  const answer = await send(`Pause ${describeSelector(selector)}`, "pause", selector)
   return "problem" in answer ? answer : { result: `Paused ${describeSelector(selector)}.` }
 }
 
 export const resume = async (selector: Selector): Change => {
-  const answer = await send<Partial<ResumeResult>>("resume", selector)
+  const answer = await send<Partial<ResumeResult>>(`Resume ${describeSelector(selector)}`, "resume", selector)
   if ("problem" in answer) return answer
   // A leader of an earlier release sends neither field.
   const { resumed = true, stillPaused = [] } = answer.result
