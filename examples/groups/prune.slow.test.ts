@@ -1,3 +1,4 @@
+/** Tests the command `Prune`, which deletes the songs that belong to another group after a split. */
 import { Groups } from "@effect-raft/core"
 import { RaftTest } from "@effect-raft/testing"
 import { assert, describe, it } from "@effect/vitest"

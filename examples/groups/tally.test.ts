@@ -1,3 +1,4 @@
+/** Tests which calls one group of a tally accepts and refuses, in memory and in SQL. */
 import { Groups } from "@effect-raft/core"
 import { RaftTest } from "@effect-raft/testing"
 import { assert, describe, it } from "@effect/vitest"
