@@ -93,7 +93,7 @@ const isCompatible = (kind: MethodKind, earlier: AnySchemas, later: AnySchemas):
   return (
     isPayloadCompatible(toPayloadSignature(earlier), toPayloadSignature(later)) &&
     isSuccessCompatible(toSuccessSignature(earlier), toSuccessSignature(later)) &&
-    continuesIfBlocked(earlier, later)
+    keepsErrors(earlier, later)
   )
 }
 
@@ -137,7 +137,7 @@ const toSuccessSignature = ({ codecs, success }: AnySchemas): Signature => ({
  * error, which include its own Schema, must stay the same and in the same order. They may only gain optional
  * fields.
  */
-const continuesIfBlocked = (earlier: AnySchemas, later: AnySchemas): boolean =>
+const keepsErrors = (earlier: AnySchemas, later: AnySchemas): boolean =>
   listErrors(earlier).every((error) => {
     const before = listOverlapping(earlier, error)
     const after = listOverlapping(later, error)
