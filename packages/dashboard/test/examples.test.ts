@@ -15,6 +15,8 @@ const exampleOf = (field: Schema.Top) => describePayload({ field }).example["fie
 it.for<readonly [string, Schema.Top, Schema.Json]>([
   ["a text", Schema.String, "example"],
   ["a number", Schema.Number, 1],
+  ["a number with a minimum", Schema.Number.check(Schema.isGreaterThan(5)), 10],
+  ["a number that is sent as a text", Schema.FiniteFromString, "1"],
   ["a flag", Schema.Boolean, false],
   ["an annotated text", Schema.String.annotate({ examples: ["C8"] }), "C8"],
   ["an annotated big integer", Schema.BigInt.annotate({ examples: [7n] }), "7"],

@@ -137,19 +137,20 @@ const guessValues = (ast: SchemaAST.AST, nesting: Nesting): ReadonlyArray<Schema
       return [...withOneEntry, smallest]
     }
     case "Suspend":
-      // Follow a recursion only once. The example of a tree is then `{ children: [{ children: [] }] }`.
+      // Follow a recursion only once. At the second level there is no guess, so `makeExample` gives `null`.
+      // An array refuses that element and stays empty, so a tree becomes `{ children: [{ children: [] }] }`.
       return nesting.isInRecursion ? [] : [makeExample(json.thunk(), { isInRecursion: true })]
     default:
       return textGuesses
   }
 }
 
-/**
- * Follows a Schema's encodings to the type that it has in JSON. For a `Date`, that is a string. A number
- * stays as it is. In JSON it is a union with texts such as "NaN", and a union has only one guess for each
- * member.
- */
+/** Follows a Schema's encodings to the type that it has in JSON. For a `Date`, that is a string. */
 const toJsonType = (ast: SchemaAST.AST): SchemaAST.AST => {
   const encoded = ast.encoding?.at(-1)?.to
-  return encoded === undefined || ast._tag === "Number" ? ast : toJsonType(encoded)
+  if (encoded === undefined) return ast
+  // In JSON, `Schema.Number` is a union of the finite numbers with texts such as "NaN". As a union, it would
+  // get only the guess 1, which a minimum may refuse. As a number, it gets all of `numberGuesses`.
+  const isPlainNumber = ast._tag === "Number" && encoded._tag === "Union"
+  return isPlainNumber ? ast : toJsonType(encoded)
 }
