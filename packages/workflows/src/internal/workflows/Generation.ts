@@ -32,11 +32,11 @@ export class Generation {
   /** The fiber of the latest `execute`. A run is executed again each time that its workflow wakes. */
   private fiber: Fiber.Fiber<unknown, unknown> | undefined
 
-  /** The generation ends at the latest when `entityScope` closes. */
-  constructor(address: EntityAddress, runId: bigint | undefined, entityScope: Scope.Scope) {
+  /** The generation ends at the latest when `activationScope` closes. */
+  constructor(address: EntityAddress, runId: bigint | undefined, activationScope: Scope.Scope) {
     this.address = address
     this.runId = runId
-    this.scope = Scope.forkUnsafe(entityScope)
+    this.scope = Scope.forkUnsafe(activationScope)
   }
 
   /**

@@ -95,6 +95,7 @@ class Router {
   private handleRun(request: Request): Response {
     // A stale run was deleted, so the state machine ignores its reply.
     if (this.isStale(request)) return suspended
+    // An execution id has one stored run at a time, so any other run has taken the current one's place.
     if (request.requestId !== this.activation.current.runId) this.replaceGeneration(request.requestId)
 
     const generation = this.activation.current

@@ -50,10 +50,10 @@ export const find = (
 }
 
 const listMethods = (feature: Manifest.Manifest): ReadonlyArray<DeclaredMethod> => {
-  // A manifest's own methods lack the mark of that manifest, from which `originOf` may have to read.
-  const markedMethods = Manifest.toFeature(feature)
+  // These are the methods as an application gets them, with the manifests that `originOf` reads.
+  const methods = Manifest.toFeature(feature)
   return methodKinds.flatMap((kind) =>
-    Object.entries(markedMethods[kind]).map(([tag, method]) => ({
+    Object.entries(methods[kind]).map(([tag, method]) => ({
       kind,
       tag,
       feature,
@@ -62,7 +62,10 @@ const listMethods = (feature: Manifest.Manifest): ReadonlyArray<DeclaredMethod> 
   )
 }
 
-/** A definition holds copies of methods, so they are recognized by their name and origin. */
+/**
+ * A definition holds copies of methods, so they are recognized by their name and origin. A hand-written one
+ * has only its name.
+ */
 const hasMethod = (definition: WrittenDefinition, { kind, origin, tag }: DeclaredMethod): boolean => {
   const method = definition[kind]?.[tag]
   return method !== undefined && Manifest.originOf(method) === origin
