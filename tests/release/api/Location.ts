@@ -57,8 +57,9 @@ export const atTypeArgument = (parent: Location): Location => ({ ...parent, ente
 export const isTypeArgument = (location: Location): boolean => location.enteredTypeArgument === "Here"
 
 /**
- * Whether a union may gain cases here, which is so if users only supply its values. They also receive the
- * arguments of a port that they implement, and may receive a type argument, as in `Listener<Event>`.
+ * Whether a union may gain cases here, which is so if users supply its values and never receive them. That
+ * rules out two kinds of input: users receive the arguments of a port that they implement, and they may
+ * receive a type argument, as in `Listener<Event>`.
  */
 export const mayWiden = ({ enteredTypeArgument, isInPort, isInput }: Location): boolean =>
   isInput && !isInPort && enteredTypeArgument === "Nowhere"

@@ -42,8 +42,10 @@ export const compareStructures = (walk: Walk, location: Location, before: Type, 
 
   const operandsBefore = TypeParts.splitOperator(checker, before)
   const operandsAfter = TypeParts.splitOperator(checker, after)
-  if (operandsBefore !== undefined && operandsAfter !== undefined)
+  if (operandsBefore !== undefined && operandsAfter !== undefined) {
+    compareOptionalModifiers(walk, location, before, after)
     return compareByPosition(walk, location, operandsBefore, operandsAfter)
+  }
 
   if (before.isUnionType() && after.isUnionType())
     return compareUnions(walk, location, before.getTypes(), after.getTypes())
@@ -52,6 +54,13 @@ export const compareStructures = (walk: Walk, location: Location, before: Type, 
   // Each release declares its own unique symbols, and they have no parts to compare.
   if (before.flags & TypeFlags.UniqueESSymbol) return
   compareByText(walk, location, before, after)
+}
+
+/** The `?` or `-?` of a mapped type is not among its operands, but applies to all of its members. */
+const compareOptionalModifiers = (walk: Walk, location: Location, before: Type, after: Type): void => {
+  const modifierOf = (type: Type) => TypeParts.unresolvedMappingOf(walk.checker, type)?.questionToken?.kind
+  if (modifierOf(before) !== modifierOf(after))
+    walk.report.add(location, "has changed which of its members are optional")
 }
 
 /**

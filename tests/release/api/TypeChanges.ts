@@ -79,6 +79,11 @@ const compareTypeParameters = ({ report }: Walk, location: Location, before: Sym
   for (const [at, name] of namesBefore.entries())
     if (namesAfter[at] !== name && !TypeParameters.isRenamedAt(at, namesBefore, namesAfter))
       report.add(within(location, `<${name}>`), "was moved or removed")
-  for (const { defaultType, name } of parametersAfter.slice(parametersBefore.length))
-    if (defaultType === undefined) report.add(within(location, `<${name.text}>`), "is new and required")
+  for (const [at, { defaultType, name }] of parametersAfter.entries()) {
+    if (defaultType !== undefined) continue
+    const parameterLocation = within(location, `<${name.text}>`)
+    const parameterBefore = parametersBefore[at]
+    if (parameterBefore === undefined) report.add(parameterLocation, "is new and required")
+    else if (parameterBefore.defaultType !== undefined) report.add(parameterLocation, "has lost its default")
+  }
 }

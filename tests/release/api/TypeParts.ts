@@ -21,7 +21,8 @@ export const splitInstance = (checker: Checker, type: Type): Instance | undefine
     return { generic: type.getTarget(), typeArguments: checker.getTypeArguments(type) }
   const alias = type.getAliasSymbol()
   if (alias === undefined) return undefined
-  // An `Omit` or a `Pick` is not split. Only its resulting members count, and not the rest of its argument.
+  // Somebody else's alias of an object, such as `Omit`, is not split. Only its resulting members count, and
+  // not the rest of its argument.
   if (!isOurs(alias) && type.isObjectType() && hasMembers(checker, type)) return undefined
   const generic = checker.getDeclaredTypeOfSymbol(alias)
   return generic === type ? undefined : { generic, typeArguments: type.getAliasTypeArguments() }
@@ -38,11 +39,19 @@ export const splitOperator = (checker: Checker, type: Type): Types | undefined =
   if (type.isIndexType()) return [type.getTarget()]
   if (type.isSubstitutionType()) return [type.getBaseType()]
   if (type.isIntersectionType()) return type.getTypes()
-  if (!isMapped(type) || !isOurs(type.getSymbol()) || hasMembers(checker, type)) return undefined
-  // This is one of our mapped types, and it has no members to compare. So take the three parts of its
-  // declaration, `{ [K in Constraint as Name]: Value }`.
-  const node = declarationOf(type.getSymbol()) as MappedTypeNode
-  return typesAt(checker, [node.typeParameter.constraint, node.nameType, node.type])
+  const node = unresolvedMappingOf(checker, type)
+  // These are the three parts of `{ [K in Constraint as Name]: Value }`.
+  return node && typesAt(checker, [node.typeParameter.constraint, node.nameType, node.type])
+}
+
+/**
+ * The declaration of one of our mapped types, if it has no members to compare, as when it maps over a type
+ * parameter. Returns `undefined` for any other type.
+ */
+export const unresolvedMappingOf = (checker: Checker, type: Type): MappedTypeNode | undefined => {
+  const isOurMapping = isMapped(type) && isOurs(type.getSymbol())
+  if (!isOurMapping || hasMembers(checker, type)) return undefined
+  return declarationOf(type.getSymbol()) as MappedTypeNode
 }
 
 export const constraintAndDefaultOf = (checker: Checker, typeParameter: Type): Types => {

@@ -10,7 +10,7 @@ import type { Checker, Symbol, Type } from "typescript/sync"
 import { isTypeArgument, type Location, mayWiden } from "./Location.ts"
 import { Report } from "./Report.ts"
 import { isOptional } from "./Symbols.ts"
-import { hasMembers, memberTypeOf, textOf, type Types } from "./TypeParts.ts"
+import { hasMembers, isCallable, memberTypeOf, textOf, type Types } from "./TypeParts.ts"
 
 export interface Walk {
   readonly checker: Checker
@@ -62,7 +62,8 @@ export const compare = (
   // is queued only once, and accepting their change at one location must not hide it at another.
   if (before.flags !== after.flags || before.isLiteralType())
     return report.addChangedType(location, before, after)
-  // The `undefined` of `a?: 1` is another type than that of `a?: 1 | undefined`, but has the same text.
+  // The `undefined` of `a?: 1` is another type than that of `a?: 1 | undefined`, but has the same text. So
+  // if the types differ although their flags are equal, the member has become the first kind.
   if (before === undefinedType && location.isInput) return report.add(location, "can no longer be undefined")
 
   enqueue(walk, location, before, after)
@@ -79,6 +80,7 @@ const maxPathLength = 500
 /** Queues a pair of types, unless it was already queued at a location where the same rules apply. */
 const enqueue = ({ queue, queuedKeys }: Walk, location: Location, before: Type, after: Type): void => {
   if (location.path.length > maxPathLength) throw new Error(`This type never ends: ${location.path}`)
+  // These three facts decide which changes of the pair and its parts are harmless.
   const key = `${before.id} ${after.id} ${location.isInput} ${location.isInPort} ${mayWiden(location)}`
   // A union without a name, such as `string | undefined`, is shared by the whole API, so it is queued again.
   if (queuedKeys.has(key) && !isUnnamedUnion(before)) return
@@ -139,6 +141,7 @@ const withoutOptionalAdditions = (checker: Checker, before: Type, after: Type): 
 const addsOnlyOptionalMembers = (checker: Checker, operand: Type, before: Type): boolean =>
   operand.isObjectType() &&
   hasMembers(checker, operand) &&
+  !isCallable(checker, operand) &&
   checker
     .getPropertiesOfType(operand)
     .every((member) => isOptional(member) && checker.getPropertyOfType(before, member.name) === undefined)

@@ -69,6 +69,21 @@ const breakingCases: ReadonlyArray<Case & { readonly report: string }> = [
     report: ".f(o) is now required"
   },
   {
+    change: "a mapped type whose members are no longer optional",
+    code: "export type A<T> = { [K in keyof T]«?|»: T[K] }",
+    report: ".A has changed which of its members are optional"
+  },
+  {
+    change: "the lost default of a type parameter that only a hidden member uses",
+    code: "export interface A<T« = 1|»> { '~types': T }",
+    report: ".A<T> has lost its default"
+  },
+  {
+    change: "options that must now also be callable",
+    code: "export const f: (o: { a: 1 }«| & { c?: 1; (): void }») => void",
+    report: ".f(o) has changed from"
+  },
+  {
     change: "a removed parameter",
     code: "export const f: («o: 1|») => void",
     report: ".f(o) was removed"
