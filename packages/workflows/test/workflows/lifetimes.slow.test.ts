@@ -249,25 +249,27 @@ describe("a plain retry after a finalizer that is no activity", () => {
     )
   })
 
-  it.effect.each(["succeeded", "suspended"])(
-    "is refused if the function has %s, and then the release of its resource has died",
-    (ending) => {
-      const { events, note, run, step } = makeFixture()
-      const order: Body = Effect.fnUntraced(function* () {
-        yield* Effect.acquireRelease(Effect.void, () => Effect.die("the connection is broken"))
-        yield* Workflow.withCompensation(step("reserve"), () => note("release"))
-        if (ending === "suspended") yield* nap(3600)
+  const dies = Effect.die("the connection is broken")
+  const brokenResource = Effect.acquireRelease(Effect.void, () => dies)
+  it.effect.each([
+    { cleanup: "a resource's release, after the function has succeeded", ending: brokenResource },
+    {
+      cleanup: "a resource's release, after the function has suspended",
+      ending: Effect.andThen(brokenResource, nap(3600))
+    },
+    { cleanup: "an Effect.ensuring around a sleep", ending: Effect.ensuring(nap(3600), dies) }
+  ])("is refused if all that has failed is $cleanup", ({ ending }) => {
+    const { events, note, run, step } = makeFixture()
+    const reserve = Workflow.withCompensation(step("reserve"), () => note("release"))
+    return run(
+      { order: () => Effect.andThen(reserve, ending) },
+      Effect.fnUntraced(function* (workflows) {
+        const id = yield* Effect.tap(start("order"), settle)
+        assert.deepStrictEqual([yield* stateOf(id), events], ["failed", ["reserve", "release"]])
+        assert.include(yield* refusalOf(workflows.retry(id)), "compensations or finalizers have run")
       })
-      return run(
-        { order },
-        Effect.fnUntraced(function* (workflows) {
-          const id = yield* Effect.tap(start("order"), settle)
-          assert.deepStrictEqual([yield* stateOf(id), events], ["failed", ["reserve", "release"]])
-          assert.include(yield* refusalOf(workflows.retry(id)), "compensations or finalizers have run")
-        })
-      )
-    }
-  )
+    )
+  })
 })
 
 it.effect("workflows that share a child which has expired, but is still stored, are all woken by it", () => {

@@ -25,64 +25,51 @@ import { compensatingName } from "./Runs.ts"
 export const CompensationNote = DurableDeferred.make(compensatingName)
 
 type Engine = WorkflowEngine["Service"]
-type Instance = WorkflowInstance["Service"]
 
 export const layer: Layer.Layer<WorkflowEngine, never, WorkflowEngine> = Layer.effect(
   WorkflowEngine,
   WorkflowEngine.useSync((inner): Engine => ({
     ...inner,
-    register: aroundWorkflows(inner, (body) =>
-      body.pipe(
-        Effect.tapCause((cause) => noteIfFailed(inner, Exit.failCause(cause))),
-        Effect.onExit((exit) => guardAgainstLateFailure(inner, exit))
-      )
-    )
+    register: aroundWorkflows(inner, (body) => withNote(body, inner))
   }))
 )
 
-/**
- * The usual case: the workflow's function has failed. This runs as a part of the function, and so before any
- * finalizer. A crash can't come between a compensation and its note.
- */
-const noteIfFailed = Effect.fnUntraced(function* (engine: Engine, functionExit: Exit.Exit<unknown, unknown>) {
-  const instance = yield* WorkflowInstance
-  if (hasFinalizers(instance) && failsWorkflow(instance, functionExit)) yield* saveNote(engine, instance)
-})
+/** Runs a workflow's function, and sees to it that the note is stored before any compensation begins. */
+const withNote = Effect.fnUntraced(function* <A, E, R>(body: Effect.Effect<A, E, R>, engine: Engine) {
+  const { executionId, scope, workflow } = yield* WorkflowInstance
+  // A scope is "Empty" until it gets its first finalizer, and then "Open".
+  const hasFinalizers = (): boolean => scope.state._tag === "Open"
+  // With this annotation, Effect suspends a workflow whose function fails, and runs no compensations.
+  const suspendsOnFailure = Context.get(workflow.annotations, Workflow.SuspendOnFailure)
 
-/**
- * A workflow can also fail after its function has succeeded or suspended. Effect then releases the function's
- * resources (`Effect.acquireRelease`, step 2 in `Execution.ts`), and if that dies, the compensations run. So
- * this adds a finalizer that saves the note. It is the newest, and so runs before them.
- */
-const guardAgainstLateFailure = Effect.fnUntraced(function* (
-  engine: Engine,
-  functionExit: Exit.Exit<unknown, unknown>
-) {
-  const instance = yield* WorkflowInstance
-  if (!hasFinalizers(instance) || failsWorkflow(instance, functionExit)) return
-  yield* Workflow.addFinalizer((workflowExit) =>
-    hasFailed(workflowExit) ? saveNote(engine, instance) : Effect.void
+  let isSaved = false
+  const saveOnce = Effect.gen(function* () {
+    if (isSaved) return
+    const note = { workflowName: workflow._tag, executionId, deferredName: compensatingName, exit: Exit.void }
+    yield* engine.deferredDone(CompensationNote, note)
+    isSaved = true
+  })
+
+  // Usually the function fails, and saves the note itself. If the workflow has been deleted, the attempt to
+  // save suspends it (see `storage/SavingRequests.ts`), so that it doesn't compensate. In a finalizer, that
+  // would come too late.
+  const saveIfFunctionFailed = (cause: Cause.Cause<E>) =>
+    isMoreThanInterruption(cause) && !suspendsOnFailure && hasFinalizers() ? saveOnce : Effect.void
+
+  // But a workflow also fails if its cleanup dies after the function has succeeded or suspended, as in
+  // `Effect.acquireRelease` or `Effect.ensuring`. Only a finalizer sees that. This one is the newest, and so
+  // runs before the compensations.
+  const saveIfWorkflowFailed = (exit: Exit.Exit<unknown, unknown>) =>
+    Exit.isFailure(exit) && isMoreThanInterruption(exit.cause) ? saveOnce : Effect.void
+  const addFinalizer = Effect.suspend(() =>
+    hasFinalizers() ? Workflow.addFinalizer(saveIfWorkflowFailed) : Effect.void
   )
+
+  return yield* body.pipe(Effect.tapCause(saveIfFunctionFailed), Effect.ensuring(addFinalizer))
 })
-
-/** A scope is "Empty" until it gets its first finalizer, and then "Open". */
-const hasFinalizers = ({ scope }: Instance): boolean => scope.state._tag === "Open"
-
-/** With `SuspendOnFailure`, Effect suspends a workflow whose function fails, and runs no compensations. */
-const failsWorkflow = ({ workflow }: Instance, functionExit: Exit.Exit<unknown, unknown>): boolean =>
-  hasFailed(functionExit) && !Context.get(workflow.annotations, Workflow.SuspendOnFailure)
 
 /**
  * A workflow that suspends exits with nothing but interruptions. So does one that someone has interrupted,
  * which needs no note (see `lifetimes/CompensationNotes.ts`).
  */
-const hasFailed = (exit: Exit.Exit<unknown, unknown>): boolean =>
-  Exit.isFailure(exit) && !Cause.hasInterruptsOnly(exit.cause)
-
-const saveNote = (engine: Engine, { executionId, workflow }: Instance) =>
-  engine.deferredDone(CompensationNote, {
-    workflowName: workflow._tag,
-    executionId,
-    deferredName: compensatingName,
-    exit: Exit.void
-  })
+const isMoreThanInterruption = (cause: Cause.Cause<unknown>): boolean => !Cause.hasInterruptsOnly(cause)
