@@ -61,8 +61,11 @@ export const isTypeArgument = (location: Location): boolean => location.enteredT
  * rules out two kinds of input: users receive the arguments of a port that they implement, and they may
  * receive a type argument, as in `Listener<Event>`.
  */
-export const mayWiden = ({ enteredTypeArgument, isInPort, isInput }: Location): boolean =>
-  isInput && !isInPort && enteredTypeArgument === "Nowhere"
+export const mayWiden = (location: Location): boolean =>
+  location.isInput && !location.isInPort && !isInTypeArgument(location)
+
+/** Whether the path leads through a type argument, or ends at one. */
+export const isInTypeArgument = (location: Location): boolean => location.enteredTypeArgument !== "Nowhere"
 
 /** Whether users must supply this member. Usually its object's location says so, with two exceptions. */
 export const isSuppliedByUsers = (member: Symbol, { isInput }: Location): boolean => {

@@ -86,6 +86,12 @@ export const hasMembers = (checker: Checker, type: Type): boolean =>
 export const isCallable = (checker: Checker, type: Type): boolean =>
   checker.getSignaturesOfType(type, SignatureKind.Call).length > 0
 
+/** Whether the type can be called, constructed or indexed. */
+export const hasSignatures = (checker: Checker, type: Type): boolean =>
+  isCallable(checker, type) ||
+  checker.getSignaturesOfType(type, SignatureKind.Construct).length > 0 ||
+  checker.getIndexInfosOfType(type).length > 0
+
 const isMapped = (type: Type): boolean => type.isObjectType() && (type.objectFlags & ObjectFlags.Mapped) !== 0
 
 /**

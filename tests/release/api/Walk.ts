@@ -7,10 +7,10 @@
  * those paths, and so depends on the order of the comparisons.
  */
 import type { Checker, Symbol, Type } from "typescript/sync"
-import { isTypeArgument, type Location, mayWiden } from "./Location.ts"
+import { isInTypeArgument, isTypeArgument, type Location, mayWiden } from "./Location.ts"
 import { Report } from "./Report.ts"
 import { isOptional } from "./Symbols.ts"
-import { hasMembers, isCallable, memberTypeOf, textOf, type Types } from "./TypeParts.ts"
+import { hasMembers, hasSignatures, memberTypeOf, textOf, type Types } from "./TypeParts.ts"
 
 export interface Walk {
   readonly checker: Checker
@@ -55,15 +55,15 @@ export const compare = (
   // A type may grow into a union or an intersection without harm. Then only its old parts are compared.
   if (mayWiden(location) && !before.isUnionType() && after.isUnionType())
     return compareUnions(walk, location, [before], after.getTypes())
-  const oldOperands = withoutOptionalAdditions(checker, before, after)
-  if (oldOperands !== undefined) return compareByPosition(walk, location, operandsOf(before), oldOperands)
+  const keptOperands = withoutOptionalAdditions(checker, before, after)
+  if (keptOperands !== undefined) return compareByPosition(walk, location, operandsOf(before), keptOperands)
 
   // Types such as `string` are shared by the whole API. They are reported here and not queued, because a pair
   // is queued only once, and accepting their change at one location must not hide it at another.
   if (before.flags !== after.flags || before.isLiteralType())
     return report.addChangedType(location, before, after)
-  // The `undefined` of `a?: 1` is another type than that of `a?: 1 | undefined`, but has the same text. So
-  // if the types differ although their flags are equal, the member has become the first kind.
+  // `a?: 1 | undefined` has the compiler's ordinary `undefined`, and `a?: 1` has a special one with the same
+  // flags. So this is a change from the former to the latter.
   if (before === undefinedType && location.isInput) return report.add(location, "can no longer be undefined")
 
   enqueue(walk, location, before, after)
@@ -81,7 +81,7 @@ const maxPathLength = 500
 const enqueue = ({ queue, queuedKeys }: Walk, location: Location, before: Type, after: Type): void => {
   if (location.path.length > maxPathLength) throw new Error(`This type never ends: ${location.path}`)
   // These three facts decide which changes of the pair and its parts are harmless.
-  const key = `${before.id} ${after.id} ${location.isInput} ${location.isInPort} ${mayWiden(location)}`
+  const key = `${before.id} ${after.id} ${location.isInput} ${location.isInPort} ${isInTypeArgument(location)}`
   // A union without a name, such as `string | undefined`, is shared by the whole API, so it is queued again.
   if (queuedKeys.has(key) && !isUnnamedUnion(before)) return
   queuedKeys.add(key)
@@ -141,7 +141,7 @@ const withoutOptionalAdditions = (checker: Checker, before: Type, after: Type): 
 const addsOnlyOptionalMembers = (checker: Checker, operand: Type, before: Type): boolean =>
   operand.isObjectType() &&
   hasMembers(checker, operand) &&
-  !isCallable(checker, operand) &&
+  !hasSignatures(checker, operand) &&
   checker
     .getPropertiesOfType(operand)
     .every((member) => isOptional(member) && checker.getPropertyOfType(before, member.name) === undefined)

@@ -84,6 +84,16 @@ const breakingCases: ReadonlyArray<Case & { readonly report: string }> = [
     report: ".f(o) has changed from"
   },
   {
+    change: "options that must now also be a constructor",
+    code: "export const f: (o: { a: 1 }«| & { c?: 1; new (): object }») => void",
+    report: ".f(o) has changed from"
+  },
+  {
+    change: "a new case for a function that is both an export and a type argument",
+    code: "type H = (e: 1 | 2«| | 3») => void; type Register<T> = (x: T) => void; export const h: H; export const register: Register<H>",
+    report: "can now also be 3"
+  },
+  {
     change: "a removed parameter",
     code: "export const f: («o: 1|») => void",
     report: ".f(o) was removed"
