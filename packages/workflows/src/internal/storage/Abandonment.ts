@@ -2,7 +2,7 @@
  * The ways to end work so that it is replayed later. Such work is _abandoned_: it is interrupted with
  * Effect's annotation `Abandon`. That is the only failure which Effect's workflows neither retry nor store as
  * their result. `Shutdown.ts` abandons what can't finish before the process exits. `DeletedRuns.ts`,
- * `Halting.ts` and `AbandonedInterrupts.ts` abandon workflows that must not go on.
+ * `Halting.ts` and `AbandonedWorkflows.ts` abandon workflows that must not go on.
  *
  * Abandoning has two halves: to mark the workflow or activity, and to interrupt its fiber. Choose by where
  * your code runs:

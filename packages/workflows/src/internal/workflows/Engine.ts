@@ -11,7 +11,7 @@ import * as ClusterWorkflowEngine from "effect/cluster/ClusterWorkflowEngine"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import { WorkflowEngine } from "effect/workflow/WorkflowEngine"
-import * as AbandonedInterrupts from "../runner/AbandonedInterrupts.ts"
+import * as AbandonedWorkflows from "../runner/AbandonedWorkflows.ts"
 import * as GatedEngine from "../runner/GatedEngine.ts"
 import * as StepEngine from "../steps/StepEngine.ts"
 import * as StepCache from "../storage/StepCache.ts"
@@ -51,7 +51,7 @@ export const layer = layerTop.pipe(
   // compensations have begun, and the operator's retry would then be refused.
   Layer.provide(Compensations.layer),
   Layer.provide(FinalizerCalls.layer),
-  Layer.provide(AbandonedInterrupts.layer),
+  Layer.provide(AbandonedWorkflows.layer),
   Layer.provide(GatedEngine.layer),
   // Below `Mistakes`, because it can execute a step twice, which would look like a name that is used twice.
   Layer.provide(StepEngine.layer),
