@@ -5,8 +5,8 @@
  * would leave no trace.
  *
  * Effect runs compensations as finalizers of the workflow's scope, and they can't be told from harmless ones
- * of `Workflow.addFinalizer`. So any finalizer of that scope causes a note, and an operator can override the
- * refusal.
+ * of `Workflow.addFinalizer`. So any such finalizer causes a note when the workflow fails, and an operator
+ * can override the refusal.
  *
  * The note is a deferred that nobody awaits. A command of its own would need a new version of the state
  * machine, whereas every version can save a deferred.
@@ -51,21 +51,21 @@ const withNote = Effect.fnUntraced(function* <A, E, R>(body: Effect.Effect<A, E,
   })
 
   // Usually the function fails, and saves the note itself. If the workflow has been deleted, the attempt to
-  // save suspends it (see `storage/SavingRequests.ts`), so that it doesn't compensate. In a finalizer, that
-  // would come too late.
+  // save suspends it (see `storage/SavingRequests.ts`), so that it doesn't compensate. The finalizer below
+  // can't do that, because Effect has decided the outcome by then.
   const saveIfFunctionFailed = (cause: Cause.Cause<E>) =>
     isMoreThanInterruption(cause) && !suspendsOnFailure && hasFinalizers() ? saveOnce : Effect.void
 
-  // But a workflow also fails if its cleanup dies after the function has succeeded or suspended, as in
-  // `Effect.acquireRelease` or `Effect.ensuring`. Only a finalizer sees that. This one is the newest, and so
-  // runs before the compensations.
-  const saveIfWorkflowFailed = (exit: Exit.Exit<unknown, unknown>) =>
+  // A workflow also fails if its cleanup dies, which `tapCause` can miss: Effect releases resources after the
+  // function, and a suspension skips `tapCause`. So a finalizer checks the outcome too. It is added last, and
+  // thus runs before the compensations.
+  const saveIfOutcomeIsFailure = (exit: Exit.Exit<unknown, unknown>) =>
     Exit.isFailure(exit) && isMoreThanInterruption(exit.cause) ? saveOnce : Effect.void
-  const addFinalizer = Effect.suspend(() =>
-    hasFinalizers() ? Workflow.addFinalizer(saveIfWorkflowFailed) : Effect.void
+  const checkOutcomeLater = Effect.suspend(() =>
+    hasFinalizers() ? Workflow.addFinalizer(saveIfOutcomeIsFailure) : Effect.void
   )
 
-  return yield* body.pipe(Effect.tapCause(saveIfFunctionFailed), Effect.ensuring(addFinalizer))
+  return yield* body.pipe(Effect.tapCause(saveIfFunctionFailed), Effect.ensuring(checkOutcomeLater))
 })
 
 /**
