@@ -58,7 +58,20 @@ const retry = (model: Model, target: Run, { isForced }: { readonly isForced: boo
     for (const child of run.awaited) {
       const { state } = child.listed!
       if (state === "failed" || state === "parked") covered.add(child)
+      if (state === "running") allowRetryOfFailedSteps(child)
     }
+  }
+}
+
+/**
+ * A child that has got a failure may end between its last listing and its parent's retry, which then covers
+ * it. The next listing shows it as running again, so the history can't tell whether that has happened.
+ */
+const allowRetryOfFailedSteps = (child: Run): void => {
+  for (const [step, { isSuccess }] of child.results) {
+    if (isSuccess) continue
+    child.executions.delete(step)
+    child.results.delete(step)
   }
 }
 
