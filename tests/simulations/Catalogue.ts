@@ -173,9 +173,10 @@ const entries = {
   },
   lifetimes: {
     load: async () => (await import("../../packages/workflows/test/support/lifetimes/LifetimeRuns.ts")).run,
-    // In seed 39, the build of a workflow's handlers times out. In 557737377, a child fails just before the
-    // retry of its parent.
-    rareSeeds: [39, 102, 107, 557737377]
+    // In seed 39, the build of a workflow's handlers times out.
+    rareSeeds: [7, 8, 13, 39, 102, 107],
+    // A child fails just before the retry of its parent.
+    regressionSeeds: [557737377]
   }
 } satisfies Record<string, Simulation>
 
