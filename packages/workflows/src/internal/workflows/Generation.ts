@@ -19,11 +19,19 @@ export const CurrentGeneration = Context.Reference<Generation | undefined>(
   { defaultValue: () => undefined }
 )
 
+/**
+ * Waits until an interrupt arrives for the current workflow. It misses one that was answered before the
+ * entity was last loaded into memory, but the engine then starts no step.
+ */
+export const awaitWorkflowInterrupt: Effect.Effect<void> = CurrentGeneration.use(
+  (generation) => generation?.interruptArrived.await ?? Effect.never
+)
+
 export class Generation {
   readonly address: EntityAddress
   /** The id of the run; `undefined` if no run was stored when the entity was loaded into memory. */
   readonly runId: bigint | undefined
-  /** Opens when the workflow's interrupt is delivered. Steps wait for that (see `InterruptArrival.ts`). */
+  /** `RunRouter.ts` opens this when the workflow's interrupt is delivered, so that a running step notices. */
   readonly interruptArrived: Latch.Latch = Latch.makeUnsafe()
   /** `RunRouter.ts` sets this when the next run arrives, some time before `stop` has ended this one. */
   isReplaced = false
