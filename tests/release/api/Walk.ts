@@ -63,7 +63,7 @@ export const compare = (
   if (before.flags !== after.flags || before.isLiteralType())
     return report.addChangedType(location, before, after)
   // `a?: 1 | undefined` has the compiler's ordinary `undefined`, and `a?: 1` has a special one with the same
-  // flags. So this is a change from the former to the latter.
+  // flags. So here the member has lost its `| undefined`.
   if (before === undefinedType && location.isInput) return report.add(location, "can no longer be undefined")
 
   enqueue(walk, location, before, after)

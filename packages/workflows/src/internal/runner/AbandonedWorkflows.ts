@@ -31,12 +31,13 @@ export const layer: Layer.Layer<WorkflowEngine, never, WorkflowEngine> = Layer.e
  */
 const keepAbandoned = (cause: Cause.Cause<unknown>) =>
   WorkflowInstance.use((instance) => {
-    // If Effect itself has abandoned the fiber, only the cause says so until now.
+    // Our own code sets the flag. Effect's code annotates the interruption, and sets the flag only later.
     const isAbandoned =
       instance.abandoned ||
       cause.reasons.some((reason) => Cause.isInterruptReason(reason) && reason.annotations.has(Abandon.key))
     if (!isAbandoned) return Effect.void
     const abandonAgain = Effect.suspend(() => (instance.abandoned ? Effect.void : abandonCaller))
-    // Effect may skip the finalizers of `Workflow.addFinalizer`, but never this one.
+    // `abandonCaller` sets the flag again, so Effect skips the compensations. It also interrupts the fiber
+    // that would store the result. `abandoned-cleanup.slow.test.ts` fails if Effect changes either.
     return Scope.addFinalizer(instance.scope, abandonAgain)
   })
